@@ -27,6 +27,7 @@ var added = []string{
 	"ErrClusterReplaced",
 	"ErrLockLost",
 	"ErrMaxHold",
+	"ErrOverloaded",
 	"ErrOutcomeUnknown",
 	"ErrPermissionDenied",
 	"Held",

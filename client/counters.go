@@ -15,8 +15,8 @@ type counters struct {
 		sync.Mutex
 		operations map[string]*operation
 	}
-	redirects, locksLost atomic.Uint64
-	connections          atomic.Int64
+	redirects, locksLost, shed atomic.Uint64
+	connections                atomic.Int64
 }
 
 var _ Metrics = (*counters)(nil)
@@ -89,6 +89,7 @@ func (c *counters) ObserveLatency(name string, d time.Duration) {
 	c.count(name, func(o *operation) { o.observe(d) })
 }
 
+func (c *counters) IncrShed()                      { c.shed.Add(1) }
 func (c *counters) IncrLeaderRedirect()            { c.redirects.Add(1) }
 func (c *counters) GetLeaderRedirectCount() uint64 { return c.redirects.Load() }
 func (c *counters) SetConnectionCount(count int)   { c.connections.Store(int64(count)) }
@@ -127,6 +128,7 @@ func (c *counters) Reset() {
 	c.redirects.Store(0)
 	c.connections.Store(0)
 	c.locksLost.Store(0)
+	c.shed.Store(0)
 }
 
 func (c *counters) Snapshot() MetricsSnapshot {
@@ -148,7 +150,7 @@ func (c *counters) Snapshot() MetricsSnapshot {
 func (c *counters) Measured() metrics.Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	m := metrics.Client{LocksLost: c.locksLost.Load(), Calls: make(map[string]metrics.Histogram, len(c.mu.operations))}
+	m := metrics.Client{LocksLost: c.locksLost.Load(), AcquiresShed: c.shed.Load(), Calls: make(map[string]metrics.Histogram, len(c.mu.operations))}
 	for name, o := range c.mu.operations {
 		m.Calls[name] = o.durations
 	}

@@ -59,6 +59,11 @@ var (
 	// To test for your own deadline, use context.DeadlineExceeded.
 	ErrTimeout = errors.New("operation timed out")
 
+	// ErrOverloaded is returned by an Acquire that ended while it waited for its turn, because more
+	// calls come than the cluster can serve. It comes together with the errors of that end, such as
+	// ErrTimeout and context.DeadlineExceeded. The attempt changed nothing; come back after a pause.
+	ErrOverloaded = errors.New("the cluster is overloaded")
+
 	// ErrLeaderUnavailable is returned by any call that met no leader for as
 	// long as it was allowed to take. It was not proposed; a retry is safe.
 	ErrLeaderUnavailable = errors.New("no leader available")

@@ -12,28 +12,37 @@ import (
 // notTakenError is why there is no lock, in words for people. For programs it is the
 // error around which it is.
 type notTakenError struct {
-	text string
-	err  error
-	held bool // the cluster has answered that the wait ended while another held the lock
+	lock   string
+	within time.Duration
+	err    error
 }
 
-func (e *notTakenError) Error() string { return e.text }
-
-func (e *notTakenError) Unwrap() error { return e.err }
-
-// Is lets a caller tell a wait for a held lock from an outage. Both are ErrTimeout.
-func (e *notTakenError) Is(target error) bool { return e.held && target == ErrLockHeld }
-
-// explain says which lock was not acquired, in what time, and why.
+// explain says which lock was not acquired, in what time, and why. The words are made only on
+// demand, because most errors of an overload are never printed.
 func (o *holdOptions) explain(err error, within time.Duration) error {
 	if err == nil {
 		return nil
 	}
-	text := fmt.Sprintf("did not get lock %q", o.req.LockID)
+	return &notTakenError{o.req.LockID, within, err}
+}
+
+func (e *notTakenError) Unwrap() error { return e.err }
+
+// Is lets a caller tell a wait for a held lock from an outage. Both are ErrTimeout.
+func (e *notTakenError) Is(target error) bool {
+	return target == ErrLockHeld && (waitIsOver(e.err) || e.isLate() && detailsOf(e.err)["owner_id"] != "")
+}
+
+func (e *notTakenError) isLate() bool {
+	return errors.Is(e.err, ErrTimeout) && !errors.Is(e.err, context.Canceled) || errors.Is(e.err, context.DeadlineExceeded)
+}
+
+func (e *notTakenError) Error() string {
+	err, late := e.err, e.isLate()
+	text := fmt.Sprintf("did not get lock %q", e.lock)
 	details := detailsOf(err)
-	late := errors.Is(err, ErrTimeout) && !errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 	if late {
-		text += fmt.Sprintf(" within %v", max(within, 0).Round(time.Millisecond)) // the deadline may have passed before the call
+		text += fmt.Sprintf(" within %v", max(e.within, 0).Round(time.Millisecond)) // the deadline may have passed before the call
 	}
 	switch owner := details["owner_id"]; {
 	case owner != "" && (late || errors.Is(err, ErrLockHeld)):
@@ -44,6 +53,8 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 		text += ": the cluster was recovered or is new, and grants nothing for another " + details["recovery"]
 	case errors.Is(err, ErrRateLimit): // also if it was repeated until the deadline
 		text += ": " + reasonOf(err)
+	case errors.Is(err, ErrOverloaded):
+		text += ": " + ErrOverloaded.Error()
 	case late && outcomeOf(err) == failure.OutcomeNotAcquired:
 		text += ": held by another client"
 	case late && errors.Is(err, ErrLeaderUnavailable):
@@ -53,5 +64,5 @@ func (o *holdOptions) explain(err error, within time.Duration) error {
 	default:
 		text += ": " + reasonOf(err)
 	}
-	return &notTakenError{text: text, err: err, held: waitIsOver(err) || late && details["owner_id"] != ""}
+	return text
 }

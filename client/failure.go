@@ -12,6 +12,7 @@ import (
 
 var publicErrors = failure.API[*ClientError, *ValidationError]{
 	NewError: NewClientError, NewInvalid: NewValidationError, FromCode: ErrorFromCode, Closed: ErrClientClosed, Unknown: ErrOutcomeUnknown,
+	Overloaded: ErrOverloaded,
 }
 
 // refusalOf returns the detail for the result of an operation, and its error. Both are nil without a failure.
@@ -83,6 +84,9 @@ func missedGrant(err error) bool { return errors.Is(err, ErrNotWaiting) }
 func waitIsOver(err error) bool {
 	return errors.Is(err, ErrTimeout) && outcomeOf(err) == failure.OutcomeNotAcquired
 }
+
+// wasShed reports whether a call has got no place because of an overload.
+func wasShed(err error) bool { return detailsOf(err)[failure.DetailOverload] != "" }
 
 // isPaused reports whether a recovered cluster has refused a call. An earlier attempt may have
 // had an unknown outcome, but no wait survives a recovery.

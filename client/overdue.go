@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
@@ -16,52 +17,95 @@ import (
 // readAhead is how long before a deadline the holder is read, at most.
 const readAhead = 4 * retry.AnswerTime
 
-// acquireInTime is Acquire with a copy of want. If the caller wants its answer before the deadline
+// acquireInTime is Acquire with opts, and a copy of want. If the caller wants its answer before the deadline
 // of ctx, it reads who holds the lock when that deadline comes near. The error then names the holder.
 //
 // The cluster's own answer may come too late: it needs a write to the disks, and the cluster does not
 // count time without a leader. The caller must still be able to tell a held lock from an outage.
-// A read needs a majority, but no write.
-func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, inTime bool) (*AcquireResult, error) {
+// A read needs a majority, but no write. Callers of one lock share it, and an overloaded client makes none.
+func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, opts callctx.Options) (*AcquireResult, error) {
 	own := clock.Of(c)
 	left, ok := own.Left(ctx)
-	if !ok || !inTime || ctx.Err() != nil {
-		return c.Acquire(ctx, copyOf(want))
+	if !ok || !opts.InTime || ctx.Err() != nil {
+		return c.Acquire(opts.In(ctx), copyOf(want))
 	}
-	read := &holderRead{ctx: ctx, client: c, want: want}
-	overdue := own.AfterFunc(left-min(left/2, readAhead), read.run)
-	res, err := c.Acquire(ctx, copyOf(want))
-	if overdue.Stop() {
-		return res, err
-	}
-	read.once.Do(read.prepare)
-	read.stop()
-	return res, naming(<-read.holder, err)
+	read := &holderRead{client: c, want: want, clock: own, due: own.Now().Add(left - min(left/2, readAhead))}
+	opts.OnAdmitted = read.plan
+	read.ctx = opts.In(ctx)
+	res, err := c.Acquire(read.ctx, copyOf(want))
+	return res, naming(read.end(), err)
 }
 
-// holderRead is the read of an overdue call. Few calls need one, so its context is made late.
+// holderRead is the read of an overdue call. It is planned only when a client of this module passes
+// the call on. So a call that is shed needs no timer, and a user's mock gets no call that it does not expect.
 type holderRead struct {
 	ctx    context.Context
 	client RaftLockClient
 	want   *AcquireRequest
+	clock  clock.Clock
+	due    time.Time
 
-	once   sync.Once
+	mu     sync.Mutex
+	stage  readStage
+	timer  clock.Timer
 	stop   context.CancelFunc
 	holder chan string
 }
 
-func (r *holderRead) prepare() {
-	r.ctx, r.stop = context.WithCancel(r.ctx)
-	r.holder = make(chan string, 1)
+type readStage uint8
+
+const (
+	readIdle readStage = iota
+	readPlanned
+	readBegun
+	readOver
+)
+
+func (r *holderRead) plan() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stage == readIdle {
+		r.stage, r.timer = readPlanned, r.clock.AfterFunc(r.due.Sub(r.clock.Now()), r.run)
+	}
 }
 
 func (r *holderRead) run() {
-	r.once.Do(r.prepare)
-	if callctx.OptionsOf(r.ctx).Report.Host() == nil { // a user's mock expects no such call
-		close(r.holder)
+	opts := callctx.OptionsOf(r.ctx)
+	if host := opts.Report.Host(); host == nil || r.ctx.Err() != nil || host.IsOverloaded() {
 		return
 	}
-	r.holder <- otherHolder(r.ctx, r.client, r.want)
+	opts.Shared = true
+	ctx, stop := context.WithCancel(opts.In(r.ctx))
+	defer stop()
+	if r.begin(stop) {
+		r.holder <- otherHolder(ctx, r.client, r.want)
+	}
+}
+
+func (r *holderRead) begin(stop context.CancelFunc) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stage != readPlanned {
+		return false
+	}
+	r.stage, r.stop, r.holder = readBegun, stop, make(chan string, 1)
+	return true
+}
+
+// end returns the holder that was read, or "".
+func (r *holderRead) end() string {
+	r.mu.Lock()
+	stage := r.stage
+	r.stage = readOver
+	r.mu.Unlock()
+	switch stage {
+	case readPlanned:
+		r.timer.Stop()
+	case readBegun:
+		r.stop()
+		return <-r.holder
+	}
+	return ""
 }
 
 // otherHolder returns who holds the lock. Of several holders it names the oldest, as the

@@ -88,12 +88,11 @@ func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holde
 func (k *pendingAcquire) call(ctx context.Context, limit waitLimit) (*AcquireResult, error) {
 	opts := callctx.OptionsOf(ctx)
 	opts.Request, opts.Report, opts.InTime = &k.Request, &k.report, limit != byCluster
-	ctx = opts.In(ctx)
-	res, err := acquireInTime(ctx, k.client, &k.req, opts.InTime)
+	res, err := acquireInTime(ctx, k.client, &k.req, opts)
 	if longest, ok := longestAllowed(err); ok && limit != byOption {
 		k.req.WaitTimeout = longest
 		k.noteFailure(err)
-		return k.client.Acquire(ctx, copyOf(&k.req))
+		return k.client.Acquire(opts.In(ctx), copyOf(&k.req))
 	}
 	return res, err
 }

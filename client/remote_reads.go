@@ -17,13 +17,14 @@ import (
 func (c *remote) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*LockInfo, error) {
 	const op = "GetLockInfo"
 	req, missing := input.Present(req)
-	answer := new(pb.GetLockInfoResponse)
-	timing, f := c.call(ctx, op, cmp.Or(missing, input.ID("lock_id", req.LockID)),
-		&pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters, Version: req.Version}, answer)
-	if f != nil {
-		return nil, publicErrors.Of(op, f)
+	request := &pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters, Version: req.Version}
+	read := c.ReadLock(ctx, request, func(r *grpcclient.LockRead) {
+		r.Timing, r.Failure = c.call(ctx, op, cmp.Or(missing, input.ID("lock_id", req.LockID)), request, r.Answer)
+	})
+	if read.Failure != nil {
+		return nil, publicErrors.Of(op, read.Failure)
 	}
-	return infoOf(answer.GetLockInfo(), timing.Sent), nil
+	return infoOf(read.Answer.GetLockInfo(), read.Sent), nil
 }
 
 // GetLocks makes one exchange for each page. RequestTimeout bounds each of them,

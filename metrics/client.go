@@ -7,6 +7,8 @@ type Client struct {
 	LocksLost uint64
 	// Calls has the durations of calls, by operation, such as "Acquire".
 	Calls map[string]Histogram
+	// AcquiresShed counts the acquires that this client did not send because of an overload.
+	AcquiresShed uint64
 }
 
 // ClientSource is implemented by what GetMetrics returns for a client of client.Dial.

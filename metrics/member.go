@@ -45,6 +45,10 @@ type Member struct {
 	// CallerCertificates says when the certificates of recent callers expire, by their names.
 	// Only members of package embed fill it.
 	CallerCertificates map[string]time.Time
+
+	// AcquiresShed counts the acquires that ended in this process with client.ErrOverloaded,
+	// including those of remote callers.
+	AcquiresShed uint64
 }
 
 // Instance describes an instance of a cluster that chooses its voters.

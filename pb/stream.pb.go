@@ -26,20 +26,24 @@ type Requests struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The items, by kind:
 	//
-	//	1 Acquire  span within, text lock_id, text client_id, text request_id, int attempt,
-	//	           span ttl, byte wait, span wait_timeout, int priority, int weight,
-	//	           int limit, map metadata
-	//	2 Release  span within, text lock_id, text client_id, int version
-	//	3 Renew    span within, text lock_id, text client_id, int version, span new_ttl
-	//	4 Cancel   nothing more. The caller has left the call with this tag. Send it at
-	//	           most once for a call. It is like the end of a unary call: it withdraws nothing.
+	//	 1 Acquire  span within, text lock_id, text client_id, text request_id, int attempt,
+	//	            span ttl, byte wait, span wait_timeout, int priority, int weight,
+	//	            int limit, map metadata
+	//	 2 Release  span within, text lock_id, text client_id, int version
+	//	 3 Renew    span within, text lock_id, text client_id, int version, span new_ttl
+	//	 4 Cancel   nothing more. The caller has left the call with this tag. Send it at
+	//	            most once for a call. It is like the end of a unary call: it withdraws nothing.
+	//	10 Withdraw span within, text lock_id, text client_id, text request_id, int asker (its 64 bits).
+	//	            Version 1. It is CancelWait with a request_id.
 	//
 	// `within` is the time until the caller's deadline, or 0 if it has none.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// Counts the client's messages on this stream from 1, as in Replies.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The `asker` of each Acquire in this message, as in AcquireRequest.
-	Asker         uint64 `protobuf:"varint,3,opt,name=asker,proto3" json:"asker,omitempty"`
+	Asker uint64 `protobuf:"varint,3,opt,name=asker,proto3" json:"asker,omitempty"`
+	// The client's version, in each message.
+	Version       uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -95,20 +99,30 @@ func (x *Requests) GetAsker() uint64 {
 	return 0
 }
 
+func (x *Requests) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // Replies answers calls, in any order.
 type Replies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The items, by kind:
 	//
-	//	5 Granted   int version, int floor, int acquired_at (microseconds since 1970, or 0),
-	//	            span remaining, map metadata
-	//	6 Released  byte waiter_promoted
-	//	7 Refused   int code, text message, map details, byte has_advice; if that is 1:
-	//	            span initial_backoff, span max_backoff, float multiplier, float jitter_factor.
-	//	            RaftLock has this ErrorDetail in its answer.
-	//	8 Failed    int code, text message, map details.
-	//	            RaftLock has this ErrorDetail in a gRPC status.
-	//	9 Declined  nothing more. The member has not made the call. Make it with RaftLock.
+	//	 5 Granted   int version, int floor, int acquired_at (microseconds since 1970, or 0),
+	//	             span remaining, map metadata
+	//	 6 Released  byte waiter_promoted
+	//	 7 Refused   int code, text message, map details, byte has_advice; if that is 1:
+	//	             span initial_backoff, span max_backoff, float multiplier, float jitter_factor.
+	//	             RaftLock has this ErrorDetail in its answer.
+	//	 8 Failed    int code, text message, map details.
+	//	             RaftLock has this ErrorDetail in a gRPC status.
+	//	 9 Declined  nothing more. The member has not made the call. Make it with RaftLock.
+	//	11 Withdrawn nothing more. Version 1.
+	//	12 Queued    nothing more. Version 1. It is no reply: the Acquire waits in its lock's queue,
+	//	             and its reply follows. A call gets it at most once.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// The id of the cluster, as in the header raftlock-cluster.
 	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
@@ -123,7 +137,9 @@ type Replies struct {
 	Number uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
 	// Pairs of a tag and its `waited` in nanoseconds, as in AcquireResponse. The Granted item of
 	// that tag is in this message, or follows.
-	Waited        []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
+	Waited []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
+	// The member's version, in its first message.
+	Version       uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,22 +216,31 @@ func (x *Replies) GetWaited() []int64 {
 	return nil
 }
 
+func (x *Replies) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 var File_pb_stream_proto protoreflect.FileDescriptor
 
 const file_pb_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x0fpb/stream.proto\x12\braftlock\"N\n" +
+	"\x0fpb/stream.proto\x12\braftlock\"h\n" +
 	"\bRequests\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
-	"\x05asker\x18\x03 \x01(\x04R\x05asker\"\x95\x01\n" +
+	"\x05asker\x18\x03 \x01(\x04R\x05asker\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\"\xaf\x01\n" +
 	"\aReplies\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\tR\x06leader\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\bR\x04last\x12\x16\n" +
 	"\x06number\x18\x05 \x01(\x04R\x06number\x12\x16\n" +
-	"\x06waited\x18\x06 \x03(\x03R\x06waited2:\n" +
+	"\x06waited\x18\x06 \x03(\x03R\x06waited\x12\x18\n" +
+	"\aversion\x18\a \x01(\rR\aversion2:\n" +
 	"\x05Calls\x121\n" +
 	"\x04Open\x12\x12.raftlock.Requests\x1a\x11.raftlock.Replies(\x010\x01B!Z\x1fgithub.com/raftlock/raftlock/pbb\x06proto3"
 

@@ -30,7 +30,8 @@ const (
 // same as in the service RaftLock, and passes the same checks. A member need not serve
 // Calls. A client that cannot have the stream uses RaftLock.
 //
-// The format of the items below never changes. A new format gets a new method.
+// The format of an item never changes. Each side tells its version, and uses only what
+// the other one has. Version 0 is that of a side that tells none. Version 1 adds what is marked so.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -42,8 +43,8 @@ const (
 //	map     an int for the count, then a text for each key and a text for its value
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
-// the tag of a call: an even one for Acquire, an odd one for Release and Renew, from 0 to
-// 2047. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
+// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047, or
+// to 8191 with version 1. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
 // An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsClient interface {
@@ -82,7 +83,8 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // same as in the service RaftLock, and passes the same checks. A member need not serve
 // Calls. A client that cannot have the stream uses RaftLock.
 //
-// The format of the items below never changes. A new format gets a new method.
+// The format of an item never changes. Each side tells its version, and uses only what
+// the other one has. Version 0 is that of a side that tells none. Version 1 adds what is marked so.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -94,8 +96,8 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 //	map     an int for the count, then a text for each key and a text for its value
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
-// the tag of a call: an even one for Acquire, an odd one for Release and Renew, from 0 to
-// 2047. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
+// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047, or
+// to 8191 with version 1. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
 // An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsServer interface {

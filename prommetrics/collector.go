@@ -16,7 +16,7 @@ import (
 type Collector struct {
 	metrics client.Metrics
 
-	calls, retries, latency, slowest, redirects, connections, durations, lost *prometheus.Desc
+	calls, retries, latency, slowest, redirects, connections, durations, lost, shed *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*Collector)(nil)
@@ -37,12 +37,13 @@ func New(metrics client.Metrics) *Collector {
 		connections: desc("connections", "Connections that stand."),
 		durations:   desc("call_duration_seconds", "How long calls took, including retries and the wait for the lock.", "operation"),
 		lost:        desc("locks_lost_total", "Locks that ended while this client's holder still needed them."),
+		shed:        desc("acquires_shed_total", "Acquires that this client did not send because the cluster was overloaded."),
 	}
 }
 
 // Describe tells what Collect may send.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.calls, c.retries, c.latency, c.slowest, c.redirects, c.connections, c.durations, c.lost} {
+	for _, d := range []*prometheus.Desc{c.calls, c.retries, c.latency, c.slowest, c.redirects, c.connections, c.durations, c.lost, c.shed} {
 		out <- d
 	}
 }
@@ -63,6 +64,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	if source, ok := c.metrics.(metrics.ClientSource); ok {
 		m = source.Measured()
 		counter(c.lost, m.LocksLost)
+		counter(c.shed, m.AcquiresShed)
 	}
 	for name, o := range s.Operations {
 		seconds := o.Latency.Seconds()

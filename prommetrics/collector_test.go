@@ -106,7 +106,7 @@ func TestSeveralClients(t *testing.T) {
 			t.Errorf("%d series", len(f.GetMetric()))
 		}
 	}
-	if len(families) != 8 {
+	if len(families) != 9 {
 		t.Errorf("%d families", len(families))
 	}
 }
@@ -125,6 +125,7 @@ func ExampleNew() {
 		fmt.Println(f.GetName())
 	}
 	// Output:
+	// raftlock_client_acquires_shed_total
 	// raftlock_client_call_duration_seconds
 	// raftlock_client_call_seconds
 	// raftlock_client_call_seconds_max

@@ -28,6 +28,7 @@
 //	raftlock_client_calls_total{operation,result}      calls that ended; result is success or failure, refusals included
 //	raftlock_client_retries_total{operation}           attempts that were repeats
 //	raftlock_client_locks_lost_total                   holds that ended with client.ErrLockLost
+//	raftlock_client_acquires_shed_total                acquires that were not sent because of an overload
 //	raftlock_client_call_duration_seconds{operation}   a histogram of how long calls took
 //	raftlock_client_call_seconds{operation}            a summary without quantiles: how many calls, and how long together
 //	raftlock_client_call_seconds_max{operation}        the slowest call since the client was made, or was reset

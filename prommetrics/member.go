@@ -49,6 +49,8 @@ func processMetrics(t *table) {
 		func(s sample) { s.value(s.SchedulingDelay.Seconds()) })
 	t.counter("local_locks_lost_total", "Locks that ended while a holder in this member's process still needed them.",
 		func(s sample) { s.count(s.LocksLost) })
+	t.counter("acquires_shed_total", "Acquires that this member did not pass on because the cluster was overloaded.",
+		func(s sample) { s.count(s.AcquiresShed) })
 }
 
 func instanceMetrics(t *table) {

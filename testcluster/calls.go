@@ -48,7 +48,8 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		return result, nil
 	}
 	cancelled := callctx.IsCancelled(ctx)
-	call.Fail(cancelled || errors.Is(err, client.ErrOutcomeUnknown), cancelled || opts.EndOnClose && errors.Is(err, client.ErrClientClosed))
+	shed := req.Attempt <= 1 && errors.Is(err, client.ErrOverloaded)
+	call.Fail(cancelled && !shed || errors.Is(err, client.ErrOutcomeUnknown), cancelled || opts.EndOnClose && errors.Is(err, client.ErrClientClosed))
 	return result, err
 }
 

@@ -210,7 +210,8 @@ func (in *Instance) Metrics(ctx context.Context) metrics.Member {
 		all.Instance.FailureTolerance = k.view.failureTolerance()
 	}
 	all.Instance.TwoClusters = in.twoClusters(&k) != ""
-	all.LocksLost = in.tunnels.locks.GetMetrics().(metrics.ClientSource).Measured().LocksLost
+	host := in.tunnels.locks.GetMetrics().(metrics.ClientSource).Measured()
+	all.LocksLost, all.AcquiresShed = host.LocksLost, all.AcquiresShed+host.AcquiresShed
 	if all.Instance.Role = in.Role(); all.Raft.IsLeader {
 		all.Instance.Waiting = string(k.view.Next.Reason)
 	}

@@ -13,9 +13,9 @@ type Linked struct {
 	cancel     context.CancelCauseFunc
 }
 
-// NewLinked returns a context without values. It needs no cleanup.
-func NewLinked() *Linked {
-	ctx, cancel := context.WithCancelCause(context.Background())
+// NewLinked returns a context whose only value is the relay. It needs no cleanup.
+func NewLinked(r Relay) *Linked {
+	ctx, cancel := context.WithCancelCause(WithRelay(context.Background(), r))
 	return &Linked{Context: ctx, cancel: cancel}
 }
 

@@ -23,9 +23,15 @@ type Options struct {
 
 	// InTime asks for the answer to a wait before the context's deadline.
 	InTime bool
+	// MayBeFirst marks an Acquire that has an Attempt above 1 only as a precaution. It needs a place at the gate.
+	MayBeFirst bool
+	// Shared lets a GetLockInfo take the answer of an equal one that is under way.
+	Shared bool
 	// EndOnClose ends an Acquire when its client is closed. Otherwise a client in process lets it run on.
 	EndOnClose bool
 
+	// OnAdmitted hears that an Acquire has passed the gate, or needs no place there. It must not block.
+	OnAdmitted func()
 	// OnTimeout hears of each endpoint at which an attempt of a Renew has timed out. It must not block.
 	OnTimeout func(Endpoint)
 	// Only sends a Renew to that endpoint alone.
@@ -59,6 +65,19 @@ func OptionsOf(ctx context.Context) Options {
 	return Options{}
 }
 
+// NeedsPlace reports whether an Acquire with that attempt passes the gate. A repeat does not: it may claim a
+// wait or a grant, which the cluster keeps only for seconds.
+func NeedsPlace(ctx context.Context, attempt int32) bool {
+	return attempt <= 1 || OptionsOf(ctx).MayBeFirst
+}
+
+// TellAdmitted calls OnAdmitted, if ctx has it.
+func TellAdmitted(ctx context.Context) {
+	if o, ok := ctx.Value(optionsKey{}).(*Options); ok && o.OnAdmitted != nil {
+		o.OnAdmitted()
+	}
+}
+
 // In returns a context for calls with these options.
 func (o Options) In(ctx context.Context) context.Context { return &optionsContext{ctx, o} }
 
@@ -68,6 +87,7 @@ type Host interface {
 	Logger() *slog.Logger      // may return nil
 	DefaultTTL() time.Duration // 0 if it is not known
 	CountLostLock()
+	IsOverloaded() bool // see admission.Gate
 }
 
 // Report is what a client tells about a call. A wrapper may leave a call running, so its methods

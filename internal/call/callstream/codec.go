@@ -27,6 +27,8 @@ func appendRequest(b []byte, r *Request) []byte {
 		return appendInts(b, r.Version)
 	case Renew:
 		return appendInts(b, r.Version, int64(r.TTL))
+	case Withdraw:
+		return appendInts(appendText(b, r.RequestID), int64(r.Asker))
 	}
 	b = appendInts(appendText(b, r.RequestID), int64(r.Attempt), int64(r.TTL))
 	b = appendInts(appendBool(b, r.Wait), int64(r.WaitTimeout), int64(r.Priority), int64(r.Weight), int64(r.Limit))
@@ -50,6 +52,8 @@ func (d *decoder) request() (r Request) {
 		r.Version = d.int()
 	case Renew:
 		r.Version, r.TTL = d.int(), d.span()
+	case Withdraw:
+		r.RequestID, r.Asker = d.text(), uint64(d.int())
 	default:
 		d.fail()
 	}
@@ -82,7 +86,7 @@ func (d *decoder) reply() (r Reply) {
 		r.Error, r.Advice = d.detail(), d.advice()
 	case Failed:
 		r.Error = d.detail()
-	case Declined:
+	case Declined, Withdrawn, queued:
 	default:
 		d.fail()
 	}

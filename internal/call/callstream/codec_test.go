@@ -22,6 +22,8 @@ var (
 		"02 fe1f 00 0261 0262 12":          {Kind: Release, tag: 2047, LockID: "a", ClientID: "b", Version: 9},
 		"03 02 00 0261 0262 12 80a8d6b907": {Kind: Renew, tag: 1, LockID: "a", ClientID: "b", Version: 9, TTL: time.Second},
 		"04 06":                            {Kind: cancel, tag: 3},
+		// Version 1.
+		"0a fe7f 0e 0261 0262 0272 03": {Kind: Withdraw, tag: 8191, Within: 7, LockID: "a", ClientID: "b", RequestID: "r", Asker: 1<<64 - 2},
 	}
 	held          = &pb.ErrorDetail{Code: 101, Message: "m", Details: map[string]string{"k": "v"}}
 	goldenReplies = map[string]Reply{
@@ -36,6 +38,9 @@ var (
 		},
 		"08 00 ca01 026d 02 026b 0276": {Kind: Failed, Error: held},
 		"09 0a":                        {Kind: Declined, tag: 5},
+		// Version 1.
+		"0b 02": {Kind: Withdrawn, tag: 1},
+		"0c 04": {Kind: queued, tag: 2},
 	}
 )
 

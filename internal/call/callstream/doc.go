@@ -1,4 +1,4 @@
-// Package callstream carries calls of Acquire, Release and Renew on one gRPC stream.
+// Package callstream carries calls of Acquire, Release and Renew, and withdrawals, on one gRPC stream.
 // pb/stream.proto describes the wire. Calls that are made at the same time share a message,
 // and so share the cost of gRPC and of the system calls.
 //

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -88,6 +89,13 @@ func (l *link) EndBurst() {
 // Call grants the version that the request names.
 func (l *link) Call(ctx context.Context, req *Request) Reply {
 	l.calls.Add(1)
+	if req.Kind == Withdraw && req.LockID != "slow" {
+		return Reply{Kind: Granted, Version: int64(req.Asker)}
+	}
+	if req.LockID == "slow queue" {
+		callctx.RelayQueued(ctx)
+		callctx.RelayQueued(ctx) // after a leader change
+	}
 	if strings.HasPrefix(req.LockID, "slow") {
 		select {
 		case <-l.proceed:

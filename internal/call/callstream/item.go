@@ -11,7 +11,7 @@ import (
 // Kind says what an item is. The numbers are on the wire.
 type Kind byte
 
-// The kinds of requests, then those of replies.
+// The kinds of requests, then those of replies, then those of version 1.
 const (
 	Acquire Kind = iota + 1
 	Release
@@ -23,12 +23,21 @@ const (
 	Refused  // the lock table has refused the call
 	Failed   // the call has failed for another reason
 	Declined // the member has not made the call; make it as a unary call
+
+	Withdraw  // a CancelWait with a RequestID
+	Withdrawn // it has succeeded
+	queued    // no reply: an Acquire waits in its lock's queue
 )
 
+// version is that of this build, as in pb/stream.proto.
+const version = 1
+
 const (
-	// window is how many acquires a stream may have open. That is what one entry of the
-	// log takes. Releases and renewals have a window of their own, so they always find room.
-	window = 1024
+	// window is how many acquires a stream may have open. The other calls have a window of their
+	// own. Withdrawals take at most half of it, so releases and renewals always find room.
+	window = 4096
+	// firstWindow is the same with a member of version 0.
+	firstWindow = 1024
 	// maxFrame bounds the items of one message. A member with permissions takes 16 KiB.
 	maxFrame = 15 << 10
 	// maxEntries is twice what valid metadata has. A call with more is declined: its map
@@ -46,16 +55,17 @@ type Request struct {
 	TTL              time.Duration // Acquire, Renew
 	Version          int64         // Release, Renew
 
-	// These are for Acquire.
+	// These are for Acquire, and the first two also for Withdraw.
 	RequestID                        string
-	Asker                            uint64 // a call with 0 may get that of another call in its message
+	Asker                            uint64 // an Acquire with 0 may get that of another one in its message
 	Wait                             bool
 	WaitTimeout                      time.Duration
 	Attempt, Priority, Weight, Limit int32
 	Metadata                         map[string]string
 
-	tag      int32
-	tooLarge bool // its Metadata was not decoded: see maxEntries
+	tag         int32
+	wantsQueued bool // its client knows the item queued, and has not got it yet
+	tooLarge    bool // its Metadata was not decoded: see maxEntries
 }
 
 // Reply is the answer to a call.

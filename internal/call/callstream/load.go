@@ -11,7 +11,7 @@ import (
 const (
 	// maxWorkers and maxUnsentOfAll bound all streams of a server together. Beyond them,
 	// calls are declined.
-	maxWorkers     = 32_768
+	maxWorkers     = 65_536
 	maxUnsentOfAll = 64 << 20
 	// The streams of one connection get a connectionShare-th of that. Otherwise one client
 	// with many streams could force all others to make unary calls.

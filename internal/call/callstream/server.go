@@ -36,7 +36,7 @@ const (
 type Handler interface {
 	// Call makes a call and returns its reply. It may block, but must not panic or keep
 	// ctx or req. If ctx ends, its cause is callctx.ErrConnectionLost. After the caller's
-	// deadline, the cause is also context.DeadlineExceeded.
+	// deadline, the cause is also context.DeadlineExceeded. ctx has a callctx.Relay.
 	Call(ctx context.Context, req *Request) Reply
 	// Headers returns the id of the cluster and the address of its leader. It must not block.
 	Headers() (cluster, leader string)
@@ -84,15 +84,22 @@ type session struct {
 		sync.Mutex
 		leaving, closed bool
 		out             outbox
-		open            [2 * window]bool // by tag: the writer has not taken the reply yet
-		replied         []int32          // the tags in out
-		waited          []int64          // of the grants in out; see pb.Replies
-		answers         bool             // out has a reply that is not Declined
+		open            tags    // the writer has not taken their replies yet
+		replied         []int32 // the tags in out
+		waited          []int64 // of the grants in out; see pb.Replies
+		answers         bool    // out has a reply that is not Declined
 		busy            map[int32]*worker
 		idle            []*worker
 		unneeded        int // the least len(idle) since the last trim
 	}
 }
+
+// tags is a set.
+type tags [2 * window / 64]uint64
+
+func (t *tags) has(tag int32) bool { return t[tag/64]&(1<<(tag%64)) != 0 }
+func (t *tags) add(tag int32)      { t[tag/64] |= 1 << (tag % 64) }
+func (t *tags) remove(tag int32)   { t[tag/64] &^= 1 << (tag % 64) }
 
 // violation is a rule that the client has broken.
 type violation struct{ error }
@@ -196,14 +203,14 @@ func (x *session) read() error {
 		if size := len(frame.GetItems()); size == 0 || size > maxFrame {
 			return violation{fmt.Errorf("a message has %d bytes of items", size)}
 		}
-		if err := x.dispatch(frame.GetItems(), frame.GetAsker()); err != nil {
+		if err := x.dispatch(frame); err != nil {
 			return err
 		}
 	}
 }
 
 // dispatch starts the calls of a message, as one burst.
-func (x *session) dispatch(items []byte, asker uint64) error {
+func (x *session) dispatch(frame *pb.Requests) error {
 	starting := new(atomic.Int64) // workers that were woken and do not run yet, and this function
 	starting.Add(1)
 	if x.server.Bursts != nil {
@@ -213,11 +220,13 @@ func (x *session) dispatch(items []byte, asker uint64) error {
 	const atOnce = 32 // under one lock
 	var requestRoom [atOnce]Request
 	var workerRoom [atOnce]*worker
-	for d := (decoder{rest: items}); len(d.rest) > 0; {
+	for d := (decoder{rest: frame.GetItems()}); len(d.rest) > 0; {
 		requests := requestRoom[:0]
 		for len(d.rest) > 0 && len(requests) < atOnce {
 			requests = append(requests, d.request())
-			requests[len(requests)-1].Asker = asker
+			if req := &requests[len(requests)-1]; req.Kind == Acquire {
+				req.Asker, req.wantsQueued = frame.GetAsker(), frame.GetVersion() > 0
+			}
 		}
 		if d.err != nil {
 			return violation{d.err}
@@ -260,7 +269,7 @@ func (x *session) take(requests []Request, workers []*worker) ([]*worker, error)
 			}
 			continue
 		}
-		x.mu.open[req.tag] = true
+		x.mu.open.add(req.tag)
 		var w *worker
 		if req.tooLarge {
 			x.oversized++
@@ -286,7 +295,7 @@ func (x *session) check(req *Request) error {
 		x.cancels--
 	case req.tag%2 != req.Kind.lane():
 		return fmt.Errorf("tag %d is for another kind of call", req.tag)
-	case x.mu.open[req.tag]:
+	case x.mu.open.has(req.tag):
 		return fmt.Errorf("tag %d is in use", req.tag)
 	case req.tooLarge && x.oversized == maxOversized:
 		return fmt.Errorf("more than %d calls have too much metadata", maxOversized)
@@ -296,7 +305,7 @@ func (x *session) check(req *Request) error {
 	return nil
 }
 
-// queue gives a reply to the writer. x.mu is held.
+// queue gives an item to the writer. x.mu is held.
 func (x *session) queue(reply *Reply) {
 	out := &x.mu.out
 	before, full := out.bytes, len(out.full)
@@ -305,7 +314,9 @@ func (x *session) queue(reply *Reply) {
 	}
 	out.last = appendReply(out.last, reply)
 	out.added()
-	x.mu.replied = append(x.mu.replied, reply.tag)
+	if reply.Kind != queued {
+		x.mu.replied = append(x.mu.replied, reply.tag)
+	}
 	if reply.Waited > 0 {
 		x.mu.waited = append(x.mu.waited, int64(reply.tag), int64(reply.Waited))
 	}
@@ -365,6 +376,9 @@ func (x *session) send(d delivery, sent *counter, limit clock.Timer) error {
 		limit.Reset(sendLimit)
 		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: d.last && i == len(d.frames)-1, Number: sent.next()}
 		frame.Waited, d.waited = d.waited, nil
+		if frame.Number == 1 {
+			frame.Version = version
+		}
 		if err := x.wire.Send(frame); err != nil {
 			return err
 		}
@@ -380,7 +394,7 @@ func (x *session) takeReplies() (d delivery) {
 		return d
 	}
 	for _, tag := range x.mu.replied {
-		x.mu.open[tag] = false
+		x.mu.open.remove(tag)
 	}
 	x.mu.replied, d.waited, x.mu.waited = x.mu.replied[:0], x.mu.waited, nil
 	d.bytes, d.last = x.mu.out.bytes, x.mu.leaving && len(x.mu.busy) == 0

@@ -35,6 +35,7 @@ type Stream struct {
 	mu struct {
 		sync.Mutex
 		greeted bool
+		version uint32 // of the member
 		stop    func() // ends the stream; nil until it is greeted
 		out     outbox
 		batch   *batch // the calls in out
@@ -51,9 +52,20 @@ type Stream struct {
 // slot is a tag. It stays in use until the reply has come, even if the caller has left.
 type slot struct {
 	used   bool
+	queued bool
 	call   *Call         // nil if the caller has left
 	waited time.Duration // it may come before the reply
 }
+
+// event is what a call hears. It gets each at most once, and nothing after isOver.
+type event uint8
+
+const (
+	isOver event = iota
+	isSlow       // from the sweeper
+	isQueued
+	events // their number
+)
 
 // Call is a call on a stream. It belongs to one goroutine, which must call Wait unless
 // WaitBriefly has returned true.
@@ -62,10 +74,12 @@ type Call struct {
 	// The outcome of the call is unknown then.
 	Reply Reply
 	Err   error
+	// OnQueued may be set before the first wait. A wait calls it: see Stream.TellsQueued.
+	OnQueued func()
 
 	stream *Stream
-	events chan bool // at most one false from the sweeper, then true when the call is over
-	over   bool      // true was received
+	events chan event
+	over   bool // isOver was received
 	tag    int32
 	batch  *batch
 	sweeps uint64 // of the stream, when the call began
@@ -97,6 +111,13 @@ func (s *Stream) WasOpen() bool {
 	return s.mu.greeted
 }
 
+// TellsQueued reports whether the member says when an Acquire waits in its lock's queue.
+func (s *Stream) TellsQueued() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.version > 0
+}
+
 // Start sends a call. It never blocks. It returns nil if the stream is not open, or has no
 // room for this call. The request must be within the bounds of package input.
 func (s *Stream) Start(req *Request) *Call {
@@ -105,17 +126,19 @@ func (s *Stream) Start(req *Request) *Call {
 	}
 	c, ok := s.pool.Get().(*Call)
 	if !ok {
-		c = &Call{stream: s, events: make(chan bool, 2)}
+		c = &Call{stream: s, events: make(chan event, events)}
 	}
 	s.mu.Lock()
-	if !s.open.Load() || req.Kind == Acquire && !s.takes(req) || !s.assign(c, req.Kind.lane()) {
+	if !s.open.Load() || !s.takes(req) || !s.assign(c, req.Kind.lane()) {
 		s.mu.Unlock()
 		s.pool.Put(c)
 		return nil
 	}
 	req.tag, c.batch, c.sweeps = c.tag, s.mu.batch, s.mu.sweeps
 	c.batch.missing.Add(1)
-	c.batch.asker = cmp.Or(req.Asker, c.batch.asker)
+	if req.Kind == Acquire {
+		c.batch.asker = cmp.Or(req.Asker, c.batch.asker)
+	}
 	s.queue(req)
 	if !s.mu.sweeping {
 		s.mu.sweeping = true
@@ -125,10 +148,17 @@ func (s *Stream) Start(req *Request) *Call {
 	return c
 }
 
-// takes reports whether the next batch can take an Acquire. A batch has one asker. s.mu is held.
+// takes reports whether the next batch can take a call. s.mu is held.
 func (s *Stream) takes(req *Request) bool {
-	asker := s.mu.batch.asker
-	return s.mu.out.bytes <= maxQueued && (req.Asker == 0 || asker == 0 || req.Asker == asker)
+	switch req.Kind {
+	case Acquire: // those of a batch have one asker
+		asker := s.mu.batch.asker
+		return s.mu.out.bytes <= maxQueued && (req.Asker == 0 || asker == 0 || req.Asker == asker)
+	case Withdraw:
+		lane := Withdraw.lane()
+		return s.mu.version > 0 && s.mu.out.bytes <= maxQueued && len(s.mu.slots[lane])-len(s.mu.free[lane]) < window/2
+	}
+	return true
 }
 
 func sizeOf(m map[string]string) (size int) {
@@ -143,7 +173,7 @@ func (s *Stream) assign(c *Call, lane int32) bool {
 	switch free, slots := s.mu.free[lane], s.mu.slots[lane]; {
 	case len(free) > 0:
 		c.tag, s.mu.free[lane] = free[len(free)-1], free[:len(free)-1]
-	case len(slots) < window:
+	case len(slots) < firstWindow, len(slots) < window && s.mu.version > 0:
 		c.tag, s.mu.slots[lane] = 2*int32(len(slots))+lane, append(slots, slot{})
 	default:
 		return false
@@ -181,7 +211,7 @@ func (s *Stream) sweep() {
 		case 1:
 			s.mu.sweeping = true
 		case 2:
-			c.events <- false
+			c.events <- isSlow
 		}
 	})
 	if s.mu.sweeping {
@@ -203,32 +233,45 @@ func (s *Stream) eachCall(visit func(*Call)) {
 // WaitBriefly reports whether the call is over within a short time, and before ctx ends.
 // Most calls are, and so need no timer of their own.
 func (c *Call) WaitBriefly(ctx context.Context) bool {
+	for {
+		if e := c.next(ctx); e != isQueued {
+			return e == isOver
+		}
+	}
+}
+
+// next waits for an event, and takes it in. The end of ctx counts as isSlow.
+func (c *Call) next(ctx context.Context) event {
 	if ctx.Done() == nil {
 		return c.take(<-c.events)
 	}
 	select {
-	case over := <-c.events:
-		return c.take(over)
+	case e := <-c.events:
+		return c.take(e)
 	case <-ctx.Done():
-		return false
+		return isSlow
 	}
 }
 
 // IsOver reports whether a wait has returned true.
 func (c *Call) IsOver() bool { return c.over }
 
-func (c *Call) take(over bool) bool {
-	if c.over = over; over {
+func (c *Call) take(e event) event {
+	switch {
+	case e == isOver:
+		c.over = true
 		c.stream.pacer.back(c.batch)
+	case e == isQueued && c.OnQueued != nil:
+		c.OnQueued()
 	}
-	return over
+	return e
 }
 
 // Wait waits until the call is over. If ctx ends first, it cancels the call and returns
 // false. The outcome of the call is unknown then.
 func (c *Call) Wait(ctx context.Context) bool {
 	for !c.over && ctx.Err() == nil {
-		c.WaitBriefly(ctx)
+		c.next(ctx)
 	}
 	if !c.over && c.leave() {
 		c.stream.pacer.back(c.batch)

@@ -48,7 +48,7 @@ func TestEachCallGetsItsOwnReply(t *testing.T) {
 		}
 		callers.Wait()
 		synctest.Wait()
-		if calls := l.calls.Load(); !s.IsOpen() || calls < window {
+		if calls := l.calls.Load(); !s.IsOpen() || calls < firstWindow {
 			t.Errorf("after %d calls the stream is open: %v", calls, s.IsOpen())
 		}
 	})
@@ -409,5 +409,75 @@ func TestOneConnectionTakesOnlyItsShare(t *testing.T) {
 			t.Errorf("one connection has %d bytes of unsent replies", unsent)
 		}
 		l.want(l.start(other, quickRenew), Granted)
+	})
+}
+
+func TestWaitHearsOnceThatItIsQueued(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		c, heard := l.start(l.open(), Request{Kind: Acquire, LockID: "slow queue", Wait: true}), 0
+		c.OnQueued = func() { heard++ }
+		if c.WaitBriefly(t.Context()) || heard != 1 {
+			t.Errorf("the call has heard it %d times", heard)
+		}
+		close(l.proceed)
+		l.want(c, Granted)
+	})
+}
+
+func TestClientOfVersion0GetsOnlyReplies(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		close(l.proceed)
+		wire := l.raw()
+		if err := wire.Send(&pb.Requests{Items: appendRequest(nil, &Request{Kind: Acquire, LockID: "slow queue", Wait: true})}); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = wire.Recv() // the greeting
+		frame, err := wire.Recv()
+		if d := (decoder{rest: frame.GetItems()}); err != nil || d.reply().Kind != Granted {
+			t.Errorf("the first item is %x, %v", frame.GetItems(), err)
+		}
+	})
+}
+
+func TestMemberOfVersion0GetsOnlyWhatItKnows(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		l.serve = func(wire pb.Calls_OpenServer) error {
+			err := wire.Send(&pb.Replies{Cluster: "cluster", Leader: "leader"})
+			<-wire.Context().Done()
+			return err
+		}
+		s := l.open()
+		for range firstWindow {
+			l.start(s, slowAcquire)
+		}
+		if s.TellsQueued() || s.Start(new(quickAcquire)) != nil || s.Start(&Request{Kind: Withdraw}) != nil {
+			t.Error("the stream uses version 1")
+		}
+	})
+}
+
+// With the asker of another call, a withdrawal would spare a grant that it must end.
+func TestWithdrawalKeepsItsOwnAsker(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		s := l.open()
+		calls := map[int64]*Call{}
+		for _, asker := range []int64{0, 9} {
+			l.start(s, Request{Kind: Acquire, LockID: "a", Asker: 7})
+			calls[asker] = l.start(s, Request{Kind: Withdraw, LockID: "a", Asker: uint64(asker)})
+		}
+		for asker, c := range calls {
+			if l.want(c, Granted); c.Reply.Version != asker {
+				t.Errorf("the member got the asker %d, want %d", c.Reply.Version, asker)
+			}
+		}
+	})
+}
+
+func TestRenewalsPassACrowdOfWithdrawals(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		s := l.open()
+		for s.Start(&Request{Kind: Withdraw, LockID: "slow"}) != nil {
+		}
+		l.want(l.start(s, quickRenew), Granted)
 	})
 }

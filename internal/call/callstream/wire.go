@@ -36,7 +36,7 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	}
 	s.mu.Lock()
 	s.open.Store(true)
-	s.mu.greeted, s.mu.sweeping, s.mu.stop = true, true, stop
+	s.mu.greeted, s.mu.version, s.mu.sweeping, s.mu.stop = true, hello.GetVersion(), true, stop
 	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
 	s.mu.Unlock()
 	others.Go(func() {
@@ -97,7 +97,7 @@ func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
 		frames, taken := s.takeBatch()
 		s.pacer.sends(taken)
 		for _, items := range frames {
-			if err := wire.Send(&pb.Requests{Items: items, Number: sent.next(), Asker: taken.asker}); err != nil {
+			if err := wire.Send(&pb.Requests{Items: items, Number: sent.next(), Asker: taken.asker, Version: version}); err != nil {
 				return err
 			}
 		}
@@ -134,7 +134,7 @@ func (s *Stream) read(wire pb.Calls_OpenClient) error {
 			return err
 		}
 		d := decoder{rest: frame.GetItems()}
-		for replies = replies[:0]; len(d.rest) > 0 && len(replies) <= 2*window; {
+		for replies = replies[:0]; len(d.rest) > 0 && len(replies) <= 3*window; {
 			replies = append(replies, d.reply())
 		}
 		if d.err != nil {
@@ -142,7 +142,7 @@ func (s *Stream) read(wire pb.Calls_OpenClient) error {
 		}
 		calls, err = s.match(frame.GetWaited(), replies, calls[:0])
 		for _, c := range calls {
-			c.events <- true
+			c.events <- isOver
 		}
 		if err != nil || frame.GetLast() {
 			return err
@@ -166,6 +166,13 @@ func (s *Stream) match(waited []int64, replies []Reply, calls []*Call) ([]*Call,
 		if found == nil || !found.used {
 			return calls, fmt.Errorf("the member answers call %d, which is not open", tag)
 		}
+		if replies[i].Kind == queued {
+			if found.call != nil && !found.queued {
+				found.call.events <- isQueued
+			}
+			found.queued = true
+			continue
+		}
 		if found.call != nil {
 			found.call.Reply = replies[i]
 			found.call.Reply.Waited = found.waited
@@ -188,7 +195,7 @@ func (s *Stream) end(broken error) {
 		} else {
 			c.Reply.Kind = Declined
 		}
-		c.events <- true
+		c.events <- isOver
 	})
 	s.open.Store(false)
 	s.mu.out, s.mu.slots = outbox{}, [2][]slot{}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -17,7 +18,8 @@ var errDeadline = fmt.Errorf("%w: %w", callctx.ErrConnectionLost, context.Deadli
 // worker is a goroutine that makes one call after the other. It keeps its context and its
 // timer until a call ends by them.
 type worker struct {
-	next chan *atomic.Int64 // has the count of a burst when req is set; closed to end the worker
+	session *session
+	next    chan *atomic.Int64 // has the count of a burst when req is set; closed to end the worker
 
 	// Others read these only while the worker is busy, under the session's lock.
 	req    Request
@@ -31,10 +33,24 @@ type worker struct {
 // off, so a wait keeps its place for a while.
 func (w *worker) lose() { w.cancel(callctx.ErrConnectionLost) }
 
-func (w *worker) renew(base context.Context) {
-	w.ctx, w.cancel = context.WithCancelCause(base)
+func (w *worker) renew() {
+	w.ctx, w.cancel = context.WithCancelCause(callctx.WithRelay(w.session.base, w))
 	w.timer = nil
 }
+
+// Queued implements callctx.Relay.
+func (w *worker) Queued() {
+	x := w.session
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if w.req.wantsQueued && !x.mu.closed {
+		w.req.wantsQueued = false
+		x.queue(&Reply{Kind: queued, tag: w.req.tag})
+	}
+}
+
+// Within implements callctx.Relay.
+func (w *worker) Within() time.Duration { return max(w.req.Within, 0) }
 
 // worker returns an idle or a new worker, or nil if the call must be declined. x.mu is held.
 func (x *session) worker() *worker {
@@ -50,8 +66,8 @@ func (x *session) worker() *worker {
 		x.countWorker(-1)
 		return nil
 	}
-	w := &worker{next: make(chan *atomic.Int64, 1)}
-	w.renew(x.base)
+	w := &worker{session: x, next: make(chan *atomic.Int64, 1)}
+	w.renew()
 	x.working.Go(func() {
 		defer x.countWorker(-1)
 		for starting := range w.next {
@@ -95,7 +111,7 @@ func (x *session) finish(w *worker, reply *Reply) bool {
 	}
 	x.queue(reply)
 	if w.ctx.Err() != nil {
-		w.renew(x.base)
+		w.renew()
 	}
 	x.mu.idle = append(x.mu.idle, w)
 	return true

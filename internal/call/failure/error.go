@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/pb"
@@ -17,10 +18,22 @@ type API[E, V error] struct {
 	NewInvalid      func(field string, value any, message string) V
 	FromCode        func(pb.ErrorCode) error
 	Closed, Unknown error // ErrClientClosed and ErrOutcomeUnknown
+	Overloaded      error // ErrOverloaded
+
+	shedOnce sync.Once
+	shed     E
 }
 
 // Of returns the error of a failed operation. It is the same for all kinds of clients.
-func (a API[E, V]) Of(op string, f *Failure) E {
+func (a *API[E, V]) Of(op string, f *Failure) E {
+	if f == Shed {
+		a.shedOnce.Do(func() { a.shed = a.newError(op, f) })
+		return a.shed
+	}
+	return a.newError(op, f)
+}
+
+func (a *API[E, V]) newError(op string, f *Failure) E {
 	err := f.Err
 	if err == nil {
 		err = a.reason(f)
@@ -38,13 +51,15 @@ func (a API[E, V]) Of(op string, f *Failure) E {
 	return a.NewError(op, err, f.Code, f.PublicDetails())
 }
 
-func (a API[E, V]) reason(f *Failure) error {
+func (a *API[E, V]) reason(f *Failure) error {
 	err := cmp.Or(a.FromCode(f.Code), a.FromCode(pb.ErrorCode_INTERNAL_ERROR)) // OK is no failure, whoever says so
 	switch {
 	case f.ClientClosed:
 		err = a.Closed
 	case f.Closed:
 		err = fmt.Errorf("%w: %w", err, closedMember{a.Closed})
+	case f.IsShed():
+		return fmt.Errorf("%w: %w", err, a.Overloaded)
 	}
 	reason := f.Reason
 	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Code == pb.ErrorCode_WAIT_QUEUE_FULL || f.Details[DetailUpgrade] != "" || f.Details[DetailRecovery] != "" {
@@ -61,7 +76,7 @@ func (a API[E, V]) reason(f *Failure) error {
 
 // ReasonOf is f in words, without what its error says anyway. A message from the network is the
 // whole text of the error that the member has made with Of.
-func (a API[E, V]) ReasonOf(f *Failure) string {
+func (a *API[E, V]) ReasonOf(f *Failure) string {
 	if f.Reason != "" {
 		return f.Reason
 	}

@@ -157,6 +157,36 @@ func EndedBy(err error, outcome Outcome) *Failure {
 	return New(pb.ErrorCode_UNAVAILABLE, outcome, "the call was cancelled").CausedBy(err)
 }
 
+// DetailOverload is the key of the detail that marks an acquire which a gate has shed.
+const DetailOverload = "overload"
+
+// Shed is the usual failure in an overload. Thousands of calls a second may end with it, so clients
+// make its error only once.
+var Shed = &Failure{
+	Code: pb.ErrorCode_TIMEOUT, Outcome: OutcomeNotProposed, Cause: context.DeadlineExceeded, Details: map[string]string{DetailOverload: "shed"},
+}
+
+// Unadmitted is the failure of an acquire that has got no place at a gate. ended is the error of its
+// context, or nil if its time is up.
+func Unadmitted(ended error, overloaded bool) *Failure {
+	if overloaded && errors.Is(ended, context.DeadlineExceeded) {
+		return Shed
+	}
+	f := &Failure{Code: pb.ErrorCode_TIMEOUT, Outcome: OutcomeNotProposed, Cause: ended}
+	if errors.Is(ended, context.Canceled) {
+		f.Code = pb.ErrorCode_UNAVAILABLE
+	}
+	if overloaded {
+		f.Details = Shed.Details
+	} else {
+		f.Reason = "the cluster has not answered the calls before this one"
+	}
+	return f
+}
+
+// IsShed reports whether a gate has shed the call because of an overload. f may be nil.
+func (f *Failure) IsShed() bool { return f != nil && f.Details[DetailOverload] != "" }
+
 // Because is f with a reason for the caller to read.
 func (f *Failure) Because(why string) *Failure {
 	told := *f

@@ -69,6 +69,8 @@ func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 	w := x.watch(ctx, x.lane.conn(), size)
 	defer w.stop()
 	ctx, sent := withMark(w.ctx)
+	ctx, end := x.askForQueueNews(ctx)
+	defer end()
 	if err := x.invoke(ctx, message, sent); err != nil {
 		return x.conclude(ctx, nil, err, sent.Load())
 	}
@@ -109,9 +111,9 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 		callctx.OptionsOf(ctx).Report.TellRecovered()
 	}
 	if !x.asksMember() {
-		c.offerWatch(ctx, header)
+		c.offerWatch(ctx, header, trailer)
 	}
-	if x.isLockCall() && c.mayStream(ctx) {
+	if x.isLockCall() && c.mayStream(x.bounded) {
 		c.pool.offerStream(c.life, e)
 	}
 	return nil

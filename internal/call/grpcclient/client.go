@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/inflight"
+	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -36,6 +37,7 @@ type Config struct {
 type Metrics interface {
 	IncrRetry(op string)
 	IncrLeaderRedirect()
+	IncrShed()
 	SetConnectionCount(count int)
 }
 
@@ -49,26 +51,27 @@ type Client struct {
 	cfg        Config
 	clock      clock.Clock
 	pool       *pool
+	gate       *admission.Gate
 	defaultTTL atomic.Int64
 	local      atomic.Pointer[Local] // nil without SetLocal
 	watching   atomic.Bool           // see offerWatch
 	sweeper    sweeper
+	reads      sharedReads
 	exchanges  sync.Pool // of *exchange, for lock calls
 
 	withdrawing chan struct{} // has a token for each withdrawal on the urgent lane
 	copying     chan struct{} // likewise for their copies at Close: a silent member may keep all of those tokens
 
 	// life ends with the client, and with it every call; cleanup, a bounded
-	// time later, ends the withdrawals of those calls.
-	life, cleanup       context.Context
-	endLife, endCleanup context.CancelFunc
+	// time later, ends the withdrawals of those calls. halfway ends in between.
+	life, halfway, cleanup          context.Context
+	endLife, endHalfway, endCleanup context.CancelFunc
 
 	mu struct {
 		sync.Mutex
 		retained map[*withdrawal.Request]bool // nil when Close has abandoned them
 	}
-	halfway chan struct{} // closed when half of closeGrace is over
-	gone    chan struct{} // closed when the first Close returns
+	gone chan struct{} // closed when the first Close returns
 }
 
 const (
@@ -81,18 +84,20 @@ const (
 // New returns a client. The first call connects.
 func New(cfg Config) (*Client, error) {
 	c := &Client{
-		cfg: cfg, clock: clock.Clock{}.Shared(), halfway: make(chan struct{}), gone: make(chan struct{}),
+		cfg: cfg, clock: clock.Clock{}.Shared(), gone: make(chan struct{}),
 		withdrawing: make(chan struct{}, urgentWithdrawals), copying: make(chan struct{}, urgentCopies),
 	}
-	tap := &wiretap{changed: func(int) {}}
+	tap, shed := &wiretap{changed: func(int) {}}, func() {}
 	if cfg.Metrics != nil {
-		tap.changed = cfg.Metrics.SetConnectionCount
+		tap.changed, shed = cfg.Metrics.SetConnectionCount, cfg.Metrics.IncrShed
 	}
+	c.gate = admission.NewGate(c.clock, shed)
 	var err error
 	if c.pool, err = newPool(&c.cfg, tap); err != nil {
 		return nil, err
 	}
 	c.life, c.endLife = context.WithCancel(context.Background())
+	c.halfway, c.endHalfway = context.WithCancel(context.Background())
 	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
 	c.Calls = inflight.NewCounter()
 	c.mu.retained = map[*withdrawal.Request]bool{}
@@ -105,6 +110,9 @@ func (c *Client) Clock() clock.Clock { return c.clock }
 
 // DefaultTTL is the cluster's, as the last member told it; 0 if none has.
 func (c *Client) DefaultTTL() time.Duration { return time.Duration(c.defaultTTL.Load()) }
+
+// IsOverloaded implements callctx.Host.
+func (c *Client) IsOverloaded() bool { return c.gate.IsOverloaded() }
 
 // IsClosed reports whether Close has begun.
 func (c *Client) IsClosed() bool { return c.life.Err() != nil }
@@ -151,7 +159,7 @@ func (c *Client) Close() error {
 	c.sweeper.close()
 	c.clock.Sleep(c.Calls.Busy, closeGrace/2)
 	c.abandonRetained()
-	close(c.halfway)
+	c.endHalfway()
 	c.clock.Sleep(c.Calls.Busy, closeGrace/2)
 	c.endCleanup()
 	closing, closed := context.WithCancel(context.Background())

@@ -47,6 +47,12 @@ type directAttempt struct {
 	caller   context.Context
 }
 
+// Queued implements callctx.Relay.
+func (a *directAttempt) Queued() { a.exchange.onQueued(a.caller)() }
+
+// Within implements callctx.Relay. The member has no gate for direct attempts.
+func (*directAttempt) Within() time.Duration { return 0 }
+
 func (a *directAttempt) startWatch() {
 	w := a.exchange.watchFirst(a.caller)
 	context.AfterFunc(w.ctx, a.ctx.Disconnect)
@@ -56,7 +62,8 @@ func (a *directAttempt) startWatch() {
 // beginDirect returns the context for the member. limit is the attempt's timeout. endDirect must follow.
 func (x *exchange) beginDirect(ctx context.Context, limit time.Duration) context.Context {
 	if x.direct == nil {
-		x.direct = &directAttempt{ctx: callctx.NewLinked(), watching: make(chan watch, 1), exchange: x}
+		x.direct = &directAttempt{watching: make(chan watch, 1), exchange: x}
+		x.direct.ctx = callctx.NewLinked(x.direct)
 	}
 	a := x.direct
 	a.caller, a.ctx.CallerDone = ctx, ctx.Done()
@@ -85,7 +92,7 @@ func (x *exchange) tryDirect(ctx context.Context) (_ *failure.Failure, tried boo
 	if !local.leads() {
 		return nil, false
 	}
-	e, others := c.pool.localEndpoint(local.Address, x.Begun)
+	e, others := c.pool.localEndpoint(local.Address, x.Sent)
 	if e == nil {
 		return nil, false
 	}
@@ -93,7 +100,7 @@ func (x *exchange) tryDirect(ctx context.Context) (_ *failure.Failure, tried boo
 	if c.DefaultTTL() != local.DefaultTTL {
 		c.defaultTTL.Store(int64(local.DefaultTTL))
 	}
-	x.at, x.rounds, x.Sent = e, 1, x.Begun
+	x.at, x.rounds = e, 1
 	item := x.item(ctx)
 	reply := local.Call(x.beginDirect(ctx, cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)), item)
 	w := x.endDirect()

@@ -27,8 +27,10 @@ type endpoint struct {
 	users   int
 	retired bool
 
-	health  health
-	proxied atomic.Bool // see proxyLimit
+	health      health
+	named       atomic.Pointer[string] // the leader in its last answer that named one
+	proxied     atomic.Bool            // see proxyLimit
+	tellsQueued atomic.Bool            // see queuedAfter
 
 	waits atomic.Int32 // the attempts that may keep a place on the first connection for long
 
@@ -38,6 +40,14 @@ type endpoint struct {
 
 	pingMu  sync.Mutex
 	pingers [connsPerEndpoint]*pinger // for the attempts that wait; nil without any
+}
+
+// leaderNamed is "" if no answer has named one.
+func (e *endpoint) leaderNamed() string {
+	if name := e.named.Load(); name != nil {
+		return *name
+	}
+	return ""
 }
 
 // connect starts connecting, if it has not begun. It does not wait.

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -38,7 +39,8 @@ type exchange struct {
 	request, answer proto.Message // a lock call has only the answer of a unary attempt
 	lock            LockRequest   // zero for any other call
 	result          LockResult
-	direct          *directAttempt // nil before the first
+	place           *admission.Place // of an Acquire, until its first answer; may be nil
+	direct          *directAttempt   // nil before the first
 	lane            lane
 	life            context.Context // ends the call
 	places          chan struct{}   // has a token for each call of its kind on the urgent lane; nil is no limit
@@ -66,8 +68,13 @@ func (c *Client) invoke(ctx context.Context, x *exchange) (Timing, *failure.Fail
 	callctx.NotifyOfClose(ctx, c.life)
 	x.client, x.life = c, c.life
 	x.prepare(c.Policy.Load())
+	if f := x.enter(ctx); f != nil {
+		return Timing{Begun: x.Begun, Total: c.clock.Now().Sub(x.Begun)}, f
+	}
+	callctx.TellAdmitted(ctx)
+	defer x.place.Skip() // an interceptor may panic
 	f := x.run(ctx)
-	total := x.took
+	total := x.Sent.Sub(x.Begun) + x.took
 	if x.bounded != nil { // otherwise the first attempt was answered at once
 		total = c.clock.Now().Sub(x.Begun)
 	}
@@ -82,6 +89,7 @@ func (x *exchange) prepare(policy *retry.Policy) {
 		policy.MaxRetries = math.MaxInt
 	}
 	x.Call = retry.Call{Policy: policy, Clock: c.clock, Closed: x.life.Done(), Timeout: c.cfg.RequestTimeout, Begun: c.clock.Now()}
+	x.Sent = x.Begun
 	if x.Urgent {
 		x.lane = lanePassing
 	}
@@ -95,6 +103,8 @@ func (x *exchange) prepare(policy *retry.Policy) {
 		x.Op, x.lane, x.Version = retry.Release, laneUrgent, r.Version
 	case callstream.Renew:
 		x.Op, x.lane = retry.Renew, laneUrgent
+	case callstream.Withdraw:
+		x.Op, x.lane = retry.CancelWait, laneUrgent
 	}
 	switch r := x.request.(type) {
 	case *pb.EnqueueWaiterRequest:
@@ -124,6 +134,7 @@ func (x *exchange) run(ctx context.Context) *failure.Failure {
 		}
 	}()
 	f := x.Run(ctx, retry.Transport{Try: x.try, Next: x.next, EndRound: x.endRound})
+	x.place.Leave(ctx, f)
 	if f == nil || f.Final {
 		return f
 	}
@@ -189,7 +200,7 @@ func (x *exchange) advise(f *failure.Failure) retry.Advice {
 	broken := x.Wait > 0 && f.Outcome == failure.OutcomeUnknown
 	f.Interrupted = broken && x.Op == retry.Acquire && (x.took >= retry.QueuedAfter || x.moveTo != nil)
 	switch {
-	case x.bounded.Err() != nil:
+	case x.bounded.Err() != nil, f.IsShed() && x.isNearDeadline(x.bounded, f):
 		return retry.Never
 	case f.Interrupted, x.moveTo == x.at, x.waitsOut(f):
 		return retry.Uncounted
@@ -206,10 +217,12 @@ func (x *exchange) waitsOut(f *failure.Failure) bool {
 
 // explain says why a call has ended whose last round failed with f.
 func (x *exchange) explain(ctx context.Context, f *failure.Failure) *failure.Failure {
-	late := f.Code == pb.ErrorCode_TIMEOUT && x.awaitNearDeadline(ctx)
+	late := f.Code == pb.ErrorCode_TIMEOUT && x.awaitNearDeadline(ctx, f)
 	switch {
 	case x.life.Err() != nil:
 		return failure.ClientClosed
+	case late && f.IsShed():
+		return failure.Unadmitted(ctx.Err(), true)
 	case ctx.Err() != nil && (x.cutOff || late):
 		f = failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed)
 		return f.Because(f.Message)
@@ -224,11 +237,20 @@ func (x *exchange) explain(ctx context.Context, f *failure.Failure) *failure.Fai
 // deadlineSkew is how much sooner than here a deadline may pass at a member.
 const deadlineSkew = 100 * time.Millisecond
 
-// awaitNearDeadline reports whether the deadline of ctx is about to pass, and waits for it.
-func (x *exchange) awaitNearDeadline(ctx context.Context) bool {
-	if left, ok := x.Clock.Left(ctx); !ok || left > deadlineSkew {
+// isNearDeadline reports whether the timeout f stands for the deadline of ctx. A member sheds a call early on purpose.
+func (x *exchange) isNearDeadline(ctx context.Context, f *failure.Failure) bool {
+	left, ok := x.Clock.Left(ctx)
+	return ok && (left <= deadlineSkew || f.IsShed() && left <= 2*retry.AnswerTime)
+}
+
+// awaitNearDeadline is isNearDeadline, and waits for that deadline.
+func (x *exchange) awaitNearDeadline(ctx context.Context, f *failure.Failure) bool {
+	if !x.isNearDeadline(ctx, f) {
 		return false
 	}
-	<-ctx.Done()
+	select {
+	case <-ctx.Done():
+	case <-x.Closed:
+	}
 	return true
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// LockRequest is an Acquire, a Release or a Renew. Only a unary attempt turns it into a protobuf message.
+// LockRequest is an Acquire, a Release, a Renew or a withdrawal. Only a unary attempt turns it into a protobuf message.
 type LockRequest struct {
 	callstream.Request
 	Force  bool   // Release
@@ -67,6 +67,8 @@ func (x *exchange) lockMessages(ctx context.Context) (request, answer proto.Mess
 		return &pb.ReleaseRequest{LockId: r.LockID, ClientId: r.ClientID, Version: r.Version, Force: r.Force, Reason: r.Reason}, new(pb.ReleaseResponse)
 	case callstream.Renew:
 		return &pb.RenewRequest{LockId: r.LockID, ClientId: r.ClientID, Version: r.Version, NewTtl: durationpb.New(r.TTL)}, new(pb.RenewResponse)
+	case callstream.Withdraw:
+		return &pb.CancelWaitRequest{LockId: r.LockID, ClientId: r.ClientID, RequestId: r.RequestID, Asker: r.Asker}, new(pb.CancelWaitResponse)
 	}
 	m := &pb.AcquireRequest{
 		LockId: r.LockID, ClientId: r.ClientID, RequestId: r.RequestID, Asker: r.Asker, Attempt: x.Attempt,

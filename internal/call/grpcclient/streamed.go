@@ -40,11 +40,10 @@ func (x *exchange) item(ctx context.Context) *callstream.Request {
 
 // startOnStream sends the first attempt of a call on a stream, or returns nil. awaitStream must follow.
 func (x *exchange) startOnStream(ctx context.Context) *callstream.Call {
-	e, others := x.client.pool.streamEndpoint(x.lane, x.Begun)
+	e, others := x.client.pool.streamEndpoint(x.lane, x.Sent)
 	if e == nil {
 		return nil
 	}
-	x.Sent = x.Begun
 	item := x.item(ctx)
 	limit := cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)
 	if deadline, ok := ctx.Deadline(); ok {
@@ -53,14 +52,18 @@ func (x *exchange) startOnStream(ctx context.Context) *callstream.Call {
 	if short := shortLimit(item, limit); short > 0 {
 		item.Within = min(cmp.Or(item.Within, short), short)
 	}
-	call := e.stream.Load().Start(item)
+	stream := e.stream.Load()
+	call := stream.Start(item)
 	if call == nil {
 		x.client.pool.done(e)
 		return nil
 	}
-	x.at, x.rounds = e, 1
+	x.at, x.rounds, call.OnQueued = e, 1, x.onQueued(ctx)
 	if limit >= callstream.Briefly {
 		call.WaitBriefly(ctx)
+	}
+	if x.Wait > 0 && !call.IsOver() && ctx.Err() == nil && !stream.TellsQueued() {
+		x.place.Skip()
 	}
 	return call
 }
@@ -115,6 +118,8 @@ func (x *exchange) takeReply(r *callstream.Reply, broken error) (*failure.Failur
 	case r.Kind == callstream.Failed:
 		st, err := status.New(codes.Unknown, r.Error.GetMessage()).WithDetails(r.Error)
 		return nil, cmp.Or(err, st.Err())
+	case x.lock.Kind == callstream.Withdraw:
+		return failureOfAnswer(r.Error, r.Kind == callstream.Withdrawn), nil
 	case x.lock.Kind == callstream.Release:
 		x.result.Promoted = r.Promoted
 		return failureOfAnswer(r.Error, r.Kind == callstream.Released), nil

@@ -38,10 +38,13 @@ type arrivingKey struct{}
 
 func (w *wiretap) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	var mark any
-	switch event.(type) {
+	switch event := event.(type) {
 	case *stats.OutHeader:
 		mark = ctx.Value(sentKey{})
 	case *stats.InHeader:
+		if news, ok := ctx.Value(queueNewsKey{}).(*queueNews); ok && news.hear(event.Header) {
+			return // the answer is still far
+		}
 		mark = ctx.Value(arrivingKey{})
 	}
 	if mark, ok := mark.(*atomic.Bool); ok {

@@ -2,11 +2,11 @@ package grpcclient
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -21,7 +21,7 @@ const withdrawLimit = 10 * time.Second
 // withdrawLimit. In a long outage, there can be a new one for each acquire.
 const lastingWithdrawals = 1024
 
-// urgentWithdrawals is how many withdrawals may share the connection of the renewals. There
+// urgentWithdrawals is how many unary withdrawals may share the connection of the renewals. There
 // can be one for each acquire, and a member closes a connection that has too many calls.
 const urgentWithdrawals = 64
 
@@ -42,7 +42,7 @@ func (c *Client) startWithdrawal(caller context.Context, key withdrawal.Key, ask
 	}()
 }
 
-// withdraw sends one CancelWait, and repeats it until it is answered or refused for good.
+// withdraw makes one call like any other lock call, and repeats it until it is answered or refused for good.
 //
 // Nobody uses the RequestID of a hold again. So its withdrawal goes on after withdrawLimit, as
 // a discard does. Those later calls have the whole RequestTimeout: a proxy may be slow.
@@ -51,28 +51,31 @@ func (c *Client) startWithdrawal(caller context.Context, key withdrawal.Key, ask
 // closeGrace, a copy goes over the other connection, and then to other members.
 func (c *Client) withdraw(caller context.Context, key withdrawal.Key, asker uint64) {
 	send := func(ctx context.Context, l lane, places chan struct{}) *failure.Failure {
-		return c.cancelWait(ctx, l, places, &pb.CancelWaitRequest{
-			LockId: key.Lock, ClientId: key.Client, RequestId: key.Request, Asker: asker,
+		return c.cancelWait(ctx, l, places, callstream.Request{
+			Kind: callstream.Withdraw, LockID: key.Lock, ClientID: key.Client, RequestID: key.Request, Asker: asker,
 		})
 	}
-	var other sync.WaitGroup
-	defer other.Wait()
 	ctx, cancel := c.clock.WithTimeout(context.WithoutCancel(caller), retry.MaxWait)
 	defer cancel()
-	defer context.AfterFunc(c.cleanup, cancel)()
 	var crowded atomic.Bool // at the latest call
 	crowded.Store(c.Withdrawals.Withdrawals() > urgentWithdrawals)
-	other.Go(func() {
-		select {
-		case <-ctx.Done():
-		case <-c.halfway:
-		}
+	copied := make(chan struct{})
+	spare := context.AfterFunc(c.halfway, func() {
+		defer close(copied)
+		defer cancel()
 		rest, stop := c.clock.WithTimeout(ctx, closeGrace/2) // a silent member gets only its share of that
 		defer stop()
-		if rest.Err() == nil && send(rest, withdrawalLane(!crowded.Load()), c.copying) == nil {
-			cancel()
+		defer context.AfterFunc(c.cleanup, stop)()
+		if send(rest, withdrawalLane(!crowded.Load()), c.copying) != nil {
+			<-rest.Done() // the first may still get through
 		}
 	})
+	defer func() {
+		cancel()
+		if !spare() {
+			<-copied
+		}
+	}()
 	call, stop := c.clock.WithTimeout(ctx, withdrawLimit)
 	defer stop()
 	overdue := false
@@ -100,8 +103,8 @@ func withdrawalLane(crowded bool) lane {
 
 // cancelWait makes one call of a withdrawal. It uses the default policy: the client's may
 // leave timeouts and repeats to a caller, and here is none.
-func (c *Client) cancelWait(ctx context.Context, l lane, places chan struct{}, request *pb.CancelWaitRequest) *failure.Failure {
-	x := exchange{Options: Options{Quiet: true}, client: c, request: request, answer: new(pb.CancelWaitResponse), life: c.cleanup}
+func (c *Client) cancelWait(ctx context.Context, l lane, places chan struct{}, request callstream.Request) *failure.Failure {
+	x := exchange{Options: Options{Quiet: true}, client: c, lock: LockRequest{Request: request}, life: c.cleanup}
 	x.prepare(new(retry.DefaultPolicy()))
 	x.lane, x.places = l, places
 	return x.run(ctx)

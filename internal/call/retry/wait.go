@@ -29,10 +29,11 @@ func WaitWithin(d time.Duration) time.Duration { return max(d-min(d/4, AnswerTim
 // WaitLeft is the rest of the call's wait, for a retry.
 func (c *Call) WaitLeft() time.Duration { return max(c.Wait-c.Clock.Now().Sub(c.Begun), MinWait) }
 
+// Limit is the call's whole time, with its wait.
+func (c *Call) Limit() time.Duration { return c.Wait + min(c.Timeout, math.MaxInt64-c.Wait) }
+
 // Left is the rest of the call's time, with its wait.
-func (c *Call) Left() time.Duration {
-	return c.Wait + min(c.Timeout, math.MaxInt64-c.Wait) - c.Clock.Now().Sub(c.Begun)
-}
+func (c *Call) Left() time.Duration { return c.Limit() - c.Clock.Now().Sub(c.Begun) }
 
 // HasPlace reports whether the cluster still keeps the place of the interrupted wait.
 func (c *Call) HasPlace() bool { return c.Clock.Now().Before(c.placeUntil) }

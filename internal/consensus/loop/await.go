@@ -22,7 +22,7 @@ import (
 func (l *Loop) NewCall(patience time.Duration) *replica.Call {
 	c, ok := l.calls.pool.Get().(*replica.Call)
 	if !ok {
-		c = &replica.Call{Done: make(chan struct{}, 1)}
+		c = &replica.Call{Done: make(chan struct{}, 2)}
 		l.calls.note(c)
 	}
 	c.Patience = patience
@@ -60,15 +60,17 @@ func (l *Loop) Await(ctx context.Context, c *replica.Call) (*failure.Failure, er
 	if !l.inbox.call(c) {
 		return failure.MemberGone, nil
 	}
-	if !answeredBefore(ctx, c) {
-		return l.giveUp(ctx, c), ctx.Err()
+	for wokenBefore(ctx, c) {
+		if !c.TakeQueued() {
+			return c.Reply.Failure, nil
+		}
 	}
-	return c.Reply.Failure, nil
+	return l.giveUp(ctx, c), ctx.Err()
 }
 
-// answeredBefore waits for the reply, or for the end of ctx. The loop answers every call,
+// wokenBefore waits for a token of the call, or for the end of ctx. The loop answers every call,
 // even when it ends. So a call without a deadline needs no select, which costs twice as much.
-func answeredBefore(ctx context.Context, c *replica.Call) bool {
+func wokenBefore(ctx context.Context, c *replica.Call) bool {
 	if ctx.Done() == nil {
 		<-c.Done
 		return true

@@ -69,6 +69,9 @@ func (r *Recorder) NewLeader() { r.count(func(m *metrics.Member) { m.Raft.Leader
 // LockLost counts a hold of a client in this process that was lost.
 func (r *Recorder) LockLost() { r.count(func(m *metrics.Member) { m.LocksLost++ }) }
 
+// AcquireShed counts an acquire that has got no place because of an overload.
+func (r *Recorder) AcquireShed() { r.count(func(m *metrics.Member) { m.AcquiresShed++ }) }
+
 // Readmitted counts a member that this leader has let come back with an empty disk.
 func (r *Recorder) Readmitted() { r.count(func(m *metrics.Member) { m.Readmissions++ }) }
 

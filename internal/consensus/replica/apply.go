@@ -227,6 +227,7 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 func (r *Replica) attach(c *Call, res *command.Result) {
 	r.intake.uncount(c)
 	r.waiters.attach(c, res)
+	c.tellQueued()
 	if c.from != 0 {
 		r.tell(c.from, frame.Forward{Kind: frame.Queued, ID: c.id})
 		if c.session != r.links.calls[c.from].in {

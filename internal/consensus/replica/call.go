@@ -43,10 +43,17 @@ type Call struct {
 	// sent counts against its wait, not against the request timeout.
 	Resumes bool
 
-	// Done needs room for one token. It gets the token when reply is set and the
-	// replica is through with the call. It is nil if nobody waits.
+	// OnQueued, unless it is nil, is for a caller that wants to hear when its command waits in a
+	// lock's queue. The replica never calls it: see TakeQueued.
+	OnQueued func()
+
+	// Done needs room for one token, and for two with OnQueued. It gets the last token when reply
+	// is set and the replica is through with the call. It is nil if nobody waits.
 	Done  chan struct{}
 	Reply Reply
+
+	queued     atomic.Bool // a token in Done says that the command waits in a lock's queue
+	toldQueued bool
 
 	state   atomic.Int32 // callWaits, callTaken, callLeft: shared with the caller
 	awaited atomic.Bool  // the call has arrived, and somebody waits for done
@@ -124,6 +131,25 @@ func (c *Call) finish(rep *Reply) {
 	if c.Done != nil {
 		c.Done <- struct{}{}
 	}
+}
+
+// tellQueued wakes a caller with OnQueued, once.
+func (c *Call) tellQueued() {
+	if c.OnQueued != nil && !c.toldQueued {
+		c.toldQueued = true
+		c.queued.Store(true)
+		c.Done <- struct{}{}
+	}
+}
+
+// TakeQueued is for a caller that has got a token from Done. If that says only that the command waits in a
+// lock's queue, it calls OnQueued and returns true.
+func (c *Call) TakeQueued() bool {
+	if !c.queued.Swap(false) {
+		return false
+	}
+	c.OnQueued()
+	return true
 }
 
 // chargeHold is for a call that is proposed or sent now. It takes the time that a resumed wait

@@ -128,6 +128,7 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 		if c.stage == stageForwarded {
 			r.intake.uncount(c)
 			r.forwards.queued(c)
+			c.tellQueued()
 		}
 		if c.stage == stageParted { // it must claim its place at the next leader
 			r.forwards.remove(c)

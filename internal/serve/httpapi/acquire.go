@@ -36,6 +36,8 @@ func (q *request) acquire() *problem {
 	defer unkeyed.Abandon()
 	if ask.Attempt == 1 {
 		q.ctx = callctx.Options{Request: unkeyed}.In(q.ctx)
+	} else {
+		q.ctx = callctx.Options{MayBeFirst: true}.In(q.ctx)
 	}
 	q.call.Lock, q.call.Waits, q.wait = ask.LockID, ask.Wait, ask.WaitTimeout
 	held := lease{Lock: ask.LockID, Client: ask.ClientID, TTL: ask.TTL, Instance: q.Instance}

@@ -2,8 +2,12 @@ package httpapi
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/raftlock/raftlock/client"
 )
 
 const try, wait = `{"lock": "a"}`, `{"lock": "a", "wait": "1m"}`
@@ -91,5 +95,30 @@ func TestPriorityAndMetadata(t *testing.T) {
 		a.want(200, 0, "acquire", `{"lock": "a", "wait": "10s", "priority": 1, "metadata": {"job": "7"}}`)
 		low(409)
 		a.equal("metadata", a.look("a")["metadata"], object{"job": "7"})
+	})
+}
+
+// With a key, each request counts as a repeat. It must wait for a place all the same.
+func TestRequestsOfABurstAreShedWithOrWithoutAKey(t *testing.T) {
+	inCluster(t, func(a *api) {
+		a.want(200, 0, "acquire", `{"lock":"first"}`)
+		for i := range 3 {
+			a.cluster.DelayDisk(i, 100*time.Millisecond, 0)
+		}
+		for i := range 256 {
+			go func() {
+				_, _ = a.cluster.Node(0).Client().Acquire(a.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me"})
+			}()
+		}
+		synctest.Wait()
+		ctx, hangUp := context.WithCancel(a.Context())
+		plain, keyed := a.start(ctx, 0, "acquire", `{"lock":"a"}`), a.start(ctx, 0, "acquire", `{"lock":"b"}`, "Idempotency-Key", key)
+		synctest.Wait()
+		hangUp()
+		plain(503)
+		keyed(503)
+		if shed := a.cluster.Node(0).Metrics(a.Context()).AcquiresShed; shed != 2 {
+			a.Errorf("%d requests were shed, want 2", shed)
+		}
 	})
 }

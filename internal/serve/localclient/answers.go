@@ -28,7 +28,7 @@ func ErrorOf(op string, f *failure.Failure, cause error) error {
 
 var publicErrors = failure.API[*client.ClientError, *client.ValidationError]{
 	NewError: client.NewClientError, NewInvalid: client.NewValidationError, FromCode: client.ErrorFromCode,
-	Closed: client.ErrClientClosed, Unknown: client.ErrOutcomeUnknown,
+	Closed: client.ErrClientClosed, Unknown: client.ErrOutcomeUnknown, Overloaded: client.ErrOverloaded,
 }
 
 // refuse returns the detail for the result of a call, and its error. Both are nil without a failure.

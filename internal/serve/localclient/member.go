@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
@@ -52,6 +53,7 @@ type Member struct {
 	smallScans chan struct{}                         // the same for small listings, which take a place only while they scan
 	listers    inflight.Keyed[string, chan struct{}] // likewise for each identity
 
+	gate        *admission.Gate
 	acquires    acquires
 	withdrawals withdrawal.Tracker
 	lastLeft    atomic.Pointer[time.Time] // see noteLeft
@@ -70,6 +72,7 @@ func New(cfg Config) *Member {
 		cfg: cfg, life: cfg.Life, loop: cfg.Loop, started: cfg.Life.Clock.Now(),
 		listings: make(chan struct{}, maxListings), smallScans: make(chan struct{}, maxListings),
 	}
+	m.gate = admission.NewGate(cfg.Life.Clock, cfg.Recorder.AcquireShed)
 	m.withdrawals.Withdraw = m.withdraw
 	return m
 }

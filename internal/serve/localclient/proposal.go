@@ -5,6 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/admission"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
@@ -16,13 +18,16 @@ import (
 // maxAttempt bounds a caller's number of an attempt, so that retries cannot overflow it.
 const maxAttempt = 1 << 30
 
-// proposal is the retry.Transport of a command. It reads no clock unless an attempt fails.
+// proposal is the retry.Transport of a command. Only its gate reads the clock, unless an attempt fails.
 type proposal struct {
 	retry.Call
 	cmd     command.Command // as the caller has given it
 	missing *input.Fault    // of a nil request
 	forced  bool            // see replica.Call.Forced
 	remote  bool            // the caller can go to another member
+	gated   bool            // it needs a place at the member's gate
+
+	place *admission.Place
 
 	member   *Member
 	answered *replica.Call // has the table's result, which may be a refusal; nil without one
@@ -50,7 +55,25 @@ func (p *proposal) run(ctx context.Context, c *Backend) *failure.Failure {
 	if p.cmd.Wait && p.cmd.Timeout >= 0 { // a negative one stays, and the leader refuses it
 		p.Wait = cmp.Or(time.Duration(p.cmd.Timeout), c.DefaultWait())
 	}
-	return p.Run(ctx, retry.Transport{Try: p.try})
+	if f := p.enter(ctx); f != nil {
+		return f
+	}
+	callctx.TellAdmitted(ctx)
+	f := p.Run(ctx, retry.Transport{Try: p.try})
+	p.place.Leave(ctx, f)
+	return f
+}
+
+// enter waits for a place, if the call needs one. That counts against its wait, and then against its timeout.
+func (p *proposal) enter(ctx context.Context) (f *failure.Failure) {
+	if !p.gated || ctx.Err() != nil {
+		return nil
+	}
+	p.place, f = p.member.gate.Enter(ctx, p.Limit(), p.Closed, failure.MemberGone)
+	if f == nil && p.place.Waited > 0 {
+		p.Begun = p.Clock.Now().Add(-p.place.Waited)
+	}
+	return f
 }
 
 func (p *proposal) recycle() {
@@ -64,6 +87,12 @@ func (p *proposal) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 	m := p.member
 	p.recycle()
 	a, before := p.newAttempt(), m.loop.Slept()
+	if place := p.place; p.Wait > 0 {
+		a.OnQueued = func() {
+			place.Queued()
+			callctx.RelayQueued(ctx)
+		}
+	}
 	if f, err := m.loop.Await(ctx, a); f != nil {
 		if p.Sent = a.FirstArrival(); p.Sent.IsZero() { // it did not get as far as the loop
 			p.Sent = p.Clock.Now()

@@ -28,7 +28,11 @@ func (s *Service) Direct() func(context.Context, *callstream.Request) callstream
 type hostCalls struct{ backend.Backend }
 
 func (h hostCalls) Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	return h.Backend.Acquire(ctx, backend.Caller{Source: withdrawal.Remote, Asker: asker}, req)
+	return h.Backend.Acquire(ctx, backend.Caller{Source: withdrawal.Remote, Asker: asker, Admitted: true}, req)
+}
+
+func (h hostCalls) CancelWait(ctx context.Context, asker uint64, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+	return h.Backend.CancelWait(ctx, backend.Caller{Source: withdrawal.Remote, Asker: asker}, req)
 }
 
 func (h hostCalls) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {

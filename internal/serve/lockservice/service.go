@@ -192,6 +192,11 @@ func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) g
 		if err := s.checkRoom(ctx, name); err != nil {
 			return nil, err
 		}
+		if name == pb.RaftLock_Acquire_FullMethodName {
+			var end func()
+			ctx, end = s.relay(ctx, interceptor != nil)
+			defer end()
+		}
 		return s.serve(ctx, name, &known, func(ctx context.Context, decode func(any) error, i grpc.UnaryServerInterceptor) (any, error) {
 			return handle(srv, ctx, decode, i)
 		}, decode, interceptor)
@@ -246,7 +251,9 @@ func (s *Service) sign(ctx context.Context) {
 	if s.cfg.Voters != nil {
 		header.Set(discoveryHeader, "1")
 	}
-	_ = grpc.SetHeader(ctx, header) // it fails when the caller is gone
+	if grpc.SetHeader(ctx, header) != nil { // they were sent: see queuedHeader
+		_ = grpc.SetTrailer(ctx, header) // it fails when the caller is gone
+	}
 }
 
 // tellRecovered is for an answer that tells the end of a grant.

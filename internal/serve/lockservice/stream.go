@@ -19,7 +19,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// RegisterStream registers pb.Calls, the stream for Acquire, Release and Renew. The server's
+// RegisterStream registers pb.Calls, the stream for Acquire, Release, Renew and withdrawals. The server's
 // unary interceptors do not see these calls. The gate does. Drain the service before
 // GracefulStop, which waits for streams.
 func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
@@ -28,9 +28,10 @@ func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 	f.server.Bursts, _ = s.cfg.Backend.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{
-		callstream.Acquire: {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire")},
-		callstream.Release: {pb.RaftLock_Release_FullMethodName, s.counter(name, "Release")},
-		callstream.Renew:   {pb.RaftLock_Renew_FullMethodName, s.counter(name, "Renew")},
+		callstream.Acquire:  {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire")},
+		callstream.Release:  {pb.RaftLock_Release_FullMethodName, s.counter(name, "Release")},
+		callstream.Renew:    {pb.RaftLock_Renew_FullMethodName, s.counter(name, "Renew")},
+		callstream.Withdraw: {pb.RaftLock_CancelWait_FullMethodName, s.counter(name, "CancelWait")},
 	}
 	pb.RegisterCallsServer(registrar, f)
 }
@@ -46,7 +47,7 @@ type streams struct {
 	pb.UnimplementedCallsServer
 	service *Service
 	server  callstream.Server
-	methods [callstream.Renew + 1]streamMethod // by kind
+	methods [callstream.Withdraw + 1]streamMethod // by kind
 }
 
 // Open serves one stream. The cluster is checked once: a member's id never changes.
@@ -210,6 +211,7 @@ type lockCalls interface {
 	Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error)
 	Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error)
 	Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error)
+	CancelWait(ctx context.Context, asker uint64, req *client.CancelWaitRequest) (*client.CancelWaitResult, error)
 }
 
 // runItem makes the call that an item of a stream asks for.
@@ -219,6 +221,9 @@ func (s *Service) runItem(ctx context.Context, locks lockCalls, req *callstream.
 		return s.streamAcquire(ctx, locks, req)
 	case callstream.Release:
 		return s.streamRelease(ctx, locks, req)
+	case callstream.Withdraw:
+		_, err := locks.CancelWait(ctx, req.Asker, &client.CancelWaitRequest{LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID})
+		return callstream.Reply{Kind: callstream.Withdrawn}, err
 	}
 	return s.streamRenew(ctx, locks, req)
 }

@@ -1,0 +1,62 @@
+package admission
+
+import (
+	"container/list"
+	"time"
+)
+
+// oldestEvery is how often the oldest caller gets a place while the newest ones go first.
+const oldestEvery = 8
+
+// queue holds the callers that wait for a place. The zero value is empty.
+//
+// They get places in their order, until one of them gives up. In that order, each would then get
+// its place just before it gives up, too. So the newest go first, until nobody waits any more.
+// The oldest still get a share, so a patient caller does not starve.
+type queue struct {
+	fresh list.List // of *Place, the oldest first
+	late  list.List // those that have used half of their time; they get only places that nobody else wants
+
+	newestFirst bool
+	turns       uint
+}
+
+func (q *queue) len() int { return q.fresh.Len() + q.late.Len() }
+
+func (q *queue) add(p *Place) {
+	if q.len() == 0 {
+		q.newestFirst = false
+	}
+	p.list, p.element = &q.fresh, q.fresh.PushBack(p)
+}
+
+func (q *queue) remove(p *Place) *Place {
+	p.list.Remove(p.element)
+	p.list, p.element = nil, nil
+	return p
+}
+
+// next removes the caller that gets the next place. The queue must not be empty.
+func (q *queue) next(now time.Time) *Place {
+	q.setLateAside(now)
+	q.turns++
+	next := q.fresh.Front()
+	switch {
+	case next == nil:
+		next = q.late.Back()
+	case q.newestFirst && q.turns%oldestEvery != 0:
+		next = q.fresh.Back()
+	}
+	return q.remove(next.Value.(*Place))
+}
+
+func (q *queue) setLateAside(now time.Time) {
+	for q.fresh.Len() > 0 {
+		p := q.fresh.Front().Value.(*Place)
+		if p.deadline == 0 || now.Sub(p.since) <= p.deadline/2 {
+			return
+		}
+		q.remove(p)
+		p.list, p.element, q.newestFirst = &q.late, q.late.PushBack(p), true
+	}
+}

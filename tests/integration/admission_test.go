@@ -1,0 +1,249 @@
+package integration_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// gatePlaces is how many acquires a new gate admits.
+const gatePlaces = 256
+
+func delayDisks(c *testcluster.Cluster, d time.Duration) {
+	for i := range 3 {
+		c.DelayDisk(i, d, 0)
+	}
+}
+
+// crowd makes calls at the same time. The function that it returns waits for them.
+func crowd(calls int, call func(i int)) (wait func()) {
+	var all sync.WaitGroup
+	for i := range calls {
+		all.Go(func() { call(i) })
+	}
+	synctest.Wait()
+	return all.Wait
+}
+
+// takeFreeLocks has callers without a deadline take a lock each.
+func takeFreeLocks(t *testing.T, calls int, clients ...client.Client) (wait func()) {
+	return crowd(calls, func(i int) {
+		req := &client.AcquireRequest{LockID: fmt.Sprint("patient", i), ClientID: "me", TTL: longTTL}
+		if _, err := clients[i%len(clients)].Acquire(t.Context(), req); err != nil {
+			t.Errorf("a caller without a deadline: %v", err)
+		}
+	})
+}
+
+// wantShed makes a call that must be shed. It returns the request.
+func wantShed(t *testing.T, cl client.Client, lock string) *client.AcquireRequest {
+	const deadline = 80 * time.Millisecond
+	begun, req := time.Now(), &client.AcquireRequest{LockID: lock, ClientID: "me", RequestID: "r", TTL: longTTL}
+	_, err := cl.Acquire(limit(t, deadline), req)
+	for _, want := range []error{client.ErrOverloaded, client.ErrTimeout, context.DeadlineExceeded} {
+		if !errors.Is(err, want) || errors.Is(err, client.ErrOutcomeUnknown) || time.Since(begun) != deadline {
+			t.Errorf("%v after %v; want %v at the deadline, with a known outcome", err, time.Since(begun), want)
+		}
+	}
+	return req
+}
+
+// wantNoTrace checks that neither a call nor its withdrawal has reached the log.
+func wantNoTrace(t *testing.T, cl client.Client, req *client.AcquireRequest) {
+	t.Helper()
+	if _, err := cl.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: req.LockID}); !errors.Is(err, client.ErrLockNotFound) {
+		t.Errorf("the table knows the lock: %v", err)
+	}
+	if _, err := cl.Acquire(t.Context(), req); err != nil {
+		t.Errorf("the table knows the request: %v", err)
+	}
+}
+
+func TestBurstWaitsInItsOwnProcess(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const fsync = 90 * time.Millisecond
+		lock := hold(t, cl, "held", "holder")
+		delayDisks(c, fsync)
+		served := takeFreeLocks(t, 3*gatePlaces, cl)
+		var shed *client.AcquireRequest
+		crowd(3, func(i int) {
+			switch begun := time.Now(); i {
+			case 0:
+				shed = wantShed(t, cl, "shed")
+			case 1:
+				_, err := client.Hold(limit(t, 80*time.Millisecond), cl, "hold")
+				if want := `did not get lock "hold" within 80ms: the cluster is overloaded`; err == nil || err.Error() != want {
+					t.Errorf("Hold: %v", err)
+				}
+			case 2:
+				give(t, cl, lock)
+				within(t, "the time of a release", time.Since(begun), fsync, 3*fsync)
+			}
+		})()
+		served()
+		wantNoTrace(t, cl, shed)
+	})
+}
+
+func TestWaitsInAQueueTakeNoPlace(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const waiters = gatePlaces + 50
+		hold(t, cl, "held", "holder")
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := crowd(waiters, func(i int) {
+			_, _ = cl.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: fmt.Sprint(i), RequestID: "r", Wait: true})
+		})
+		begun := time.Now()
+		hold(t, cl, "free", "me")
+		within(t, "the time for a free lock", time.Since(begun), 0, late)
+		if queued := len(queueOf(t, cl, "held")); queued != waiters {
+			t.Errorf("%d of %d calls are queued", queued, waiters)
+		}
+		cancel()
+		ended()
+	})
+}
+
+// Each client stays below its own limit. The leader refuses in time, so nobody has anything to withdraw.
+func TestLeaderShedsTheCallsOfManySmallClients(t *testing.T) {
+	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			clients := make([]client.Client, 12)
+			for i := range clients {
+				clients[i] = streaming(t, remoteBy(t, c, mode, nil, c.Leader()))
+			}
+			hold(t, clients[0], "first", "me")
+			delayDisks(c, 200*time.Millisecond)
+			served := takeFreeLocks(t, gatePlaces, clients...)
+			shed := wantShed(t, clients[0], "shed")
+			served()
+			time.Sleep(time.Second)
+			wantNoTrace(t, clients[1], shed)
+			if n := c.Node(c.Leader()).Metrics(t.Context()).AcquiresShed; n != 1 {
+				t.Errorf("the leader counts %d calls as shed, want 1", n)
+			}
+		}, testcluster.WithGRPC())
+	}
+}
+
+// A claim has only seconds. It must not wait behind new calls.
+func TestRepeatNeedsNoPlace(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const fsync = 90 * time.Millisecond
+		hold(t, cl, "first", "me")
+		delayDisks(c, fsync)
+		defer takeFreeLocks(t, 4*gatePlaces, cl)()
+		if _, err := cl.Acquire(limit(t, 5*fsync), &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Attempt: 2}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// unaryCalls counts a client's unary calls by their method.
+type unaryCalls struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (u *unaryCalls) dial(t *testing.T, c *testcluster.Cluster) client.Client {
+	cfg := c.ClientConfig()
+	cfg.Stream = client.StreamOn
+	cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(
+		func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			u.mu.Lock()
+			u.counts[path.Base(method)]++
+			u.mu.Unlock()
+			return invoke(ctx, method, req, reply, conn, opts...)
+		}))
+	u.counts = map[string]int{}
+	cl, err := client.Dial(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cl.Close() }) // always nil
+	streaming(t, cl)
+	return cl
+}
+
+func (u *unaryCalls) of(method string) int {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.counts[method]
+}
+
+func TestCallersWhoGiveUpShareMessages(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		var unary unaryCalls
+		cl := unary.dial(t, c)
+		hold(t, cl, "held", "holder")
+		for i := range 9 {
+			c.Delay(i/3, i%3, 5*time.Millisecond, 0) // so a read takes time
+		}
+		delayDisks(c, 150*time.Millisecond) // so the leader's own answer is too late
+		crowd(200, func(int) {
+			if _, err := client.Hold(limit(t, 400*time.Millisecond), cl, "held"); !errors.Is(err, client.ErrLockHeld) {
+				t.Errorf("%v, want ErrLockHeld", err)
+			}
+		})()
+		time.Sleep(time.Second)
+		if reads, others := unary.of("GetLockInfo"), unary.of("Acquire")+unary.of("CancelWait"); reads != 1 || others != 0 {
+			t.Errorf("%d reads and %d other unary calls, want one read", reads, others)
+		}
+		if queue := queueOf(t, cl, "held"); len(queue) != 0 {
+			t.Errorf("%d waiters are left", len(queue))
+		}
+	}, testcluster.WithGRPC())
+}
+
+func TestOverloadedClientReadsNoHolder(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		var unary unaryCalls
+		cl := unary.dial(t, c)
+		hold(t, cl, "first", "me")
+		delayDisks(c, 300*time.Millisecond)
+		crowd(2*gatePlaces, func(i int) { _, _ = client.Hold(limit(t, 200*time.Millisecond), cl, fmt.Sprint(i)) })()
+		if reads := unary.of("GetLockInfo"); reads != 0 {
+			t.Errorf("%d reads", reads)
+		}
+	}, testcluster.WithGRPC())
+}
+
+func TestHotLockKeepsMoving(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const fsync, burst = 5 * time.Millisecond, time.Second
+		hold(t, cl, "first", "me")
+		delayDisks(c, fsync)
+		var grants atomic.Int64
+		end := time.Now().Add(burst)
+		crowd(gatePlaces+50, func(i int) {
+			for time.Now().Before(end) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(200+i%200)*time.Millisecond)
+				err := client.Do(ctx, cl, "hot", func(context.Context, int64) error { return nil })
+				cancel()
+				if err == nil {
+					grants.Add(1)
+				} else if !strings.Contains(err.Error(), "held by") && !errors.Is(err, client.ErrOverloaded) {
+					t.Errorf("neither held nor overloaded: %v", err)
+				}
+			}
+		})()
+		if want := int64(burst / fsync / 5); grants.Load() < want {
+			t.Errorf("%d grants, want at least %d", grants.Load(), want)
+		}
+		if _, err := client.Hold(limit(t, 10*fsync), cl, "hot"); err != nil {
+			t.Errorf("afterwards: %v", err)
+		}
+	})
+}

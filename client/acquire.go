@@ -94,29 +94,60 @@ func (a *acquisition) setWait(caller context.Context) waitLimit {
 	return limit
 }
 
+// setback is what the failure of a call means for a wait.
+type setback uint8
+
+const (
+	refused   setback = iota // another call would fail in the same way, or no time is left for it
+	leftQueue                // the request is spent, but the caller's wait is not over
+	outage                   // the cluster could not serve, or the grant expired on its way
+	paused                   // a recovered cluster grants nothing yet
+	outlasted                // the cluster does not count time without a leader, so the client gave the wait up first
+)
+
+// setbackOf judges the failure of a call that was made at asked. The first case that fits counts.
+func (a *acquisition) setbackOf(ctx context.Context, err error, asked time.Time) setback {
+	if ctx.Err() != nil && wasShed(err) {
+		return refused
+	}
+	left, limited := a.clock.Left(ctx)
+	// The cluster may limit a wait, or a wrapper may give each call a timeout.
+	endedEarly := waitIsOver(err) && (!limited || left > retry.AnswerTime)
+	unserved := hasExpired(err) || isTransient(err) || timedOut(err) && !wasEndedBy(ctx, err)
+	waitedOut := errors.Is(err, context.DeadlineExceeded) || a.clock.Now().Sub(asked) >= a.pending.req.WaitTimeout
+	switch {
+	case unserved && a.patient:
+		return outage
+	case missedGrant(err), endedEarly:
+		return leftQueue
+	case isPaused(err):
+		return paused
+	case gaveUp(err) && waitedOut && ctx.Err() == nil:
+		return outlasted
+	}
+	return refused
+}
+
 // goesOn takes in the failure of a call that was made at asked, and reports whether another follows.
 func (a *acquisition) goesOn(ctx context.Context, err error, asked time.Time) bool {
 	k := a.pending
-	// A request leaves the queue too soon if the cluster limits its wait, or a wrapper gives each call a timeout.
-	left, limited := a.clock.Left(ctx)
-	spent := missedGrant(err) || waitIsOver(err) && (!limited || left > retry.AnswerTime)
-	if spent && limited && endsSoon(ctx, a.clock) { // the answer to so short a repeat may come too late
+	a.patient = a.patient || k.report.Queued() && !a.leads
+	why := a.setbackOf(ctx, err, asked)
+	spent := why == leftQueue || missedGrant(err)
+	if _, limited := ctx.Deadline(); spent && limited && endsSoon(ctx, a.clock) { // the answer to so short a repeat may come too late
 		a.holder = detailsOf(err)["owner_id"]
 	}
-	// The cluster does not count time without a leader, so the client may give a wait up first.
-	outlasted := gaveUp(err) && (errors.Is(err, context.DeadlineExceeded) || a.clock.Now().Sub(asked) >= k.req.WaitTimeout)
 	a.unknown = !spent && (a.unknown || errors.Is(err, ErrOutcomeUnknown))
+	k.noteFailure(err)
 	// A client may withdraw a call that a wrapper has cancelled. That could end the grant of a repeat.
-	if k.noteFailure(err); spent || wasCancelled(err) || k.IsOver() {
+	if why != refused && (spent || wasCancelled(err) || k.IsOver()) {
 		k.giveUp(ctx)
 		a.pending = newPending(k.client, &a.req, true)
 	}
-	a.patient = a.patient || k.report.Queued() && !a.leads
-	if a.patient && (hasExpired(err) || isTransient(err) || timedOut(err) && !wasEndedBy(ctx, err)) {
+	if why == outage {
 		a.warn(ctx, k, err)
-		return true
 	}
-	return spent || isPaused(err) || outlasted && ctx.Err() == nil
+	return why != refused
 }
 
 // atDeadline is for a wait that the cluster has ended just before the caller's deadline. It waits

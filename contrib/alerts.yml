@@ -94,6 +94,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lost a lock while it was working under it."
 
+      - alert: RaftlockShedsAcquires
+        expr: increase(raftlock_client_acquires_shed_total[10m]) > 0 or increase(raftlock_acquires_shed_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} sheds acquires, because more come than the cluster can serve."
+
       - alert: RaftlockWaiterStuck
         expr: max by (job) (raftlock_oldest_waiter_seconds) > 300
         for: 1m

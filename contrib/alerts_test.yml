@@ -154,6 +154,21 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'raftlock_client_acquires_shed_total{job="raftlock", instance="n1"}', values: 0x5 900x5}
+      - {series: 'raftlock_acquires_shed_total{job="raftlock", instance="n2"}', values: 0x5 900x5}
+      - {series: 'raftlock_acquires_shed_total{job="raftlock", instance="n3"}', values: 900x11}
+    alert_rule_test:
+      - {alertname: RaftlockShedsAcquires, eval_time: 5m}
+      - alertname: RaftlockShedsAcquires
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, instance: n1}
+            exp_annotations: {summary: "n1 sheds acquires, because more come than the cluster can serve."}
+          - exp_labels: {severity: warning, job: raftlock, instance: n2}
+            exp_annotations: {summary: "n2 sheds acquires, because more come than the cluster can serve."}
+
+  - interval: 1m
+    input_series:
       - {series: 'raftlock_oldest_waiter_seconds{job="raftlock", instance="n1"}', values: 0+60x10}
     alert_rule_test:
       - {alertname: RaftlockWaiterStuck, eval_time: 5m}

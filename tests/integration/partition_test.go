@@ -206,14 +206,14 @@ func TestWaiterOfASilentMember(t *testing.T) {
 	}
 }
 
-// A call on the stream of a leader that hangs leaves it after half of its time, as a unary
+// A call on the stream of a leader that hangs leaves it when it has asked for the new one, as a unary
 // call does. The calls after it do not go there first.
 func TestRenewalOnTheStreamOfASilentMember(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		far := streaming(t, remote(t, c, nil, 0, 1, 2))
 		lock := hold(t, far, "a", "holder")
 		c.Pause(c.Leader())
-		for _, want := range []time.Duration{2 * time.Second, 0} {
+		for _, want := range []time.Duration{525 * time.Millisecond, 0} {
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 			begun := time.Now()
 			_, err := far.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "holder", Version: lock.Version, NewTTL: longTTL})

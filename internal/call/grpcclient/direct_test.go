@@ -22,6 +22,7 @@ type localLeader struct {
 	own, other *fakeMember
 	takes      time.Duration     // how long a direct attempt takes
 	contexts   []context.Context // of the direct attempts
+	withdrawn  int               // by direct attempts
 }
 
 func withLocalLeader(t *testing.T, stream StreamMode, test func(*testing.T, *localLeader)) {
@@ -39,7 +40,11 @@ func withLocalLeader(t *testing.T, stream StreamMode, test func(*testing.T, *loc
 	})
 }
 
-func (l *localLeader) call(ctx context.Context, _ *callstream.Request) callstream.Reply {
+func (l *localLeader) call(ctx context.Context, req *callstream.Request) callstream.Reply {
+	if req.Kind == callstream.Withdraw {
+		l.withdrawn++
+		return callstream.Reply{Kind: callstream.Withdrawn}
+	}
 	l.contexts = append(l.contexts, ctx)
 	answered := make(chan struct{})
 	defer time.AfterFunc(l.takes, func() { close(answered) }).Stop()
@@ -87,7 +92,7 @@ func TestCallsThatNeedGRPCAreNotDirect(t *testing.T) {
 }
 
 func TestDirectAttemptLeavesALeaderThatHangs(t *testing.T) {
-	for hasLeader, want := range map[bool]time.Duration{true: defaultRequestTimeout / 2, false: 3 * pingInterval / 2} {
+	for hasLeader, want := range map[bool]time.Duration{true: defaultRequestTimeout / 2, false: 3*pingInterval/2 - grpcclient.PingLead} {
 		withLocalLeader(t, StreamOn, func(t *testing.T, l *localLeader) {
 			l.takes, l.own.onPing = time.Hour, func(context.Context) (any, error) { return &pb.PingResponse{HasLeader: hasLeader}, nil }
 			begun := time.Now()
@@ -124,7 +129,7 @@ func TestDirectAttemptEndsAtOnceAndIsWithdrawn(t *testing.T) {
 					t.Errorf("%v after %v, want %v after %v", err, time.Since(begun), want, after)
 				}
 				synctest.Wait()
-				if n := len(l.own.heardOf("CancelWait")) + len(l.other.heardOf("CancelWait")); n != 1 {
+				if n := l.withdrawn + len(l.own.heardOf("CancelWait")) + len(l.other.heardOf("CancelWait")); n != 1 {
 					t.Errorf("%v: %d withdrawals", want, n)
 				}
 			})

@@ -25,6 +25,8 @@ const (
 	ClusterHeader      = clusterHeader
 	LeaderHeader       = leaderHeader
 	PingInterval       = pingInterval
+	PingLead           = pingLead
+	DoubtAfter         = doubtAfter
 	PingTimeout        = pingTimeout
 	MaxAhead           = maxAhead
 	MaxWaits           = maxWaits

@@ -66,7 +66,7 @@ func (p *pool) follow(leader string) (found []*endpoint) {
 	}
 	for _, e := range p.mu.list {
 		if e.name == leader {
-			e.health.clear(suspect, silent) // whatever it was, it leads now
+			e.health.clear(suspect) // but not silent: an instance without a vote may still name an old leader
 			found = append(found, e)
 		}
 	}

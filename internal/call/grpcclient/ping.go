@@ -18,11 +18,18 @@ import (
 // claim their places there. Most calls that only wait for an answer leave in the same way.
 // If no other endpoint serves, they leave for new connections to the same address: the old ones
 // may be dead, or a load balancer may lead to another member.
+//
+// An election takes less time than that. So the calls leave sooner if another member names a new leader.
 
 const (
 	pingInterval = time.Second
 	// pingTimeout is how long a member may take to answer before others are asked.
 	pingTimeout = time.Second
+	// pingLead is how much sooner than pingInterval the first ping is sent. It has that much more time.
+	pingLead = 600 * time.Millisecond
+	// doubtAfter is how long a member may take to answer before others are asked for a new leader, and
+	// how often they are asked.
+	doubtAfter = 125 * time.Millisecond
 	// maxLeaves is how often a call without a place in a queue leaves a silent member. The call
 	// may be the cause itself: on a slow link, the pings queue behind its large answer.
 	maxLeaves = 2
@@ -58,6 +65,7 @@ type pinger struct {
 	conn   lane
 	waits  list.List       // of *waitingAttempt, the oldest first
 	first  clock.Timer     // most waits are over before it fires
+	due    time.Time       // when the time of the first ping begins to count
 	latest context.Context // of the latest wait that is left; its values may be the credentials for a ping
 	ctx    context.Context
 	end    context.CancelCauseFunc
@@ -73,18 +81,19 @@ type waitingAttempt struct {
 }
 
 // waitingAt returns the context of an attempt that is about to wait at e: it ends when
-// the member falls silent. Pings begin after untilPing. If others wait there already, only
+// the member falls silent. Pings count after untilPing. If others wait there already, only
 // an untilPing of 0 makes them begin sooner. The caller must call leave.
 func (c *Client) waitingAt(ctx context.Context, e *endpoint, conn lane, size int, waits bool, untilPing time.Duration) (_ context.Context, leave func()) {
 	e.pingMu.Lock()
 	defer e.pingMu.Unlock()
 	p := e.pingers[conn]
 	if p == nil {
-		p = &pinger{conn: conn}
+		p = &pinger{conn: conn, due: c.clock.Now().Add(untilPing)}
 		p.ctx, p.end = context.WithCancelCause(context.Background())
 		e.pingers[conn] = p
-		p.first = c.clock.AfterFunc(untilPing, func() { c.keepPinging(e, p) })
+		p.first = c.clock.AfterFunc(untilPing-pingLead, func() { c.keepPinging(e, p) })
 	} else if untilPing == 0 && p.first.Stop() {
+		p.due = c.clock.Now()
 		p.first.Reset(0)
 	}
 	attempt := &waitingAttempt{ctx: ctx, size: size, since: c.clock.Now()}
@@ -165,7 +174,7 @@ func (c *Client) keepPinging(e *endpoint, p *pinger) {
 	}
 	defer c.Calls.End()
 	defer context.AfterFunc(c.life, func() { e.endIdlePings(p) })()
-	for alone := 0; p.ctx.Err() == nil; {
+	for alone, lead := 0, max(0, p.due.Sub(c.clock.Now())); p.ctx.Err() == nil; lead = 0 {
 		next := c.clock.Now().Add(pingInterval)
 		e.resendOld(p, c.clock.Now())
 		for _, other := range c.pool.snapshot() { // a long wait makes no call that would reconnect
@@ -176,7 +185,7 @@ func (c *Client) keepPinging(e *endpoint, p *pinger) {
 		}
 		ctx, done := e.pingContext(p)
 		l := e.pingLane(p)
-		better := c.betterThan(ctx, e, l, &alone)
+		better := c.betterThan(ctx, e, l, lead+pingTimeout, &alone)
 		done()
 		if l == lanePassing && e.pingLane(p) != l {
 			better = nil // something has got ahead of the ping; the next one decides

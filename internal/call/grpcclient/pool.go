@@ -224,6 +224,12 @@ func (p *pool) heard(e *endpoint, cluster, leader string) string {
 			input.Printable(cluster, maxShown), p.mu.cluster, p.mu.clusterSource)
 	}
 	e.health.clear(foreign)
+	if leader == e.name {
+		e.health.clear(silent)
+	}
+	if leader != "" && leader != e.leaderNamed() {
+		e.named.Store(new(leader))
+	}
 	if leader != "" && leader != p.mu.leader && FaultOfAddress(leader) == "" {
 		p.follow(leader)
 	}

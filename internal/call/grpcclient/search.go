@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -18,8 +19,8 @@ import (
 // whole cluster may be slow; when it has no leader, there may be an election. So the
 // waits leave only for a member that serves: others may have fallen silent, too. alone
 // counts the answers without a leader: a new one is not heard of everywhere at once.
-func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int) *endpoint {
-	ctx, cancel := c.clock.WithTimeout(ctx, 2*pingTimeout)
+func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, patience time.Duration, alone *int) *endpoint {
+	ctx, cancel := c.clock.WithTimeout(ctx, patience+pingTimeout)
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer cancel()
@@ -29,10 +30,14 @@ func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 			here <- leader
 		}
 	})
-	timeout := c.clock.NewTimer(pingTimeout)
-	defer timeout.Stop()
+	doubt, endDoubt := c.clock.WithTimeout(ctx, patience)
+	defer endDoubt()
+	succeeded := make(chan *endpoint, 1)
+	pings.Go(func() { c.findSuccessor(doubt, e, l, succeeded) })
 	mute := false
 	select {
+	case other := <-succeeded:
+		return other
 	case leader := <-here:
 		if *alone++; leader {
 			*alone = 0
@@ -40,10 +45,12 @@ func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 		if *alone < 2 {
 			return nil
 		}
-	case <-ctx.Done():
-		return nil
-	case <-timeout.C:
+	case <-doubt.Done():
 		mute = true
+	}
+	endDoubt()
+	if ctx.Err() != nil {
+		return nil
 	}
 	elsewhere := c.search(ctx, &pings, e, l, mute)
 	select {
@@ -56,6 +63,31 @@ func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, alone *int
 			return nil
 		}
 		return other
+	}
+}
+
+// findSuccessor asks the other members until ctx ends. It passes on one that names another leader
+// than e did in its last answer. It asks nobody if e answers as fast as usual.
+func (c *Client) findSuccessor(ctx context.Context, e *endpoint, l lane, found chan<- *endpoint) {
+	old := e.leaderNamed()
+	if old == "" || !c.clock.Sleep(ctx, doubtAfter) {
+		return
+	}
+	var pings sync.WaitGroup
+	defer pings.Wait()
+	others := slices.DeleteFunc(c.pool.others(e, l), func(other *endpoint) bool { return !other.ready(l) })
+	for _, other := range others {
+		pings.Go(func() {
+			for !c.serves(ctx, other, l) || other.leaderNamed() == old || other.leaderNamed() == "" {
+				if !c.clock.Sleep(ctx, doubtAfter) {
+					return
+				}
+			}
+			select {
+			case found <- other:
+			default:
+			}
+		})
 	}
 }
 

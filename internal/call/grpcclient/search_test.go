@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 
 	. "github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 )
 
 // balancer sends each new connection to the next of its backends.
@@ -85,6 +88,62 @@ func TestWaitBehindABalancerLeavesAMemberWithoutALeader(t *testing.T) {
 		defer cancel()
 		if _, err := b.client(n1).Acquire(ctx, waitReq(time.Hour)); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// naming lets a member name a leader in the answers to pings, as a real one does.
+func naming(m *fakeMember, leader func() string) {
+	m.onPing = func(ctx context.Context) (any, error) {
+		return &pb.PingResponse{HasLeader: true}, grpc.SetHeader(ctx, metadata.Pairs(leaderHeader, leader()))
+	}
+}
+
+// n3 has no vote, and still names the silent leader. The calls must not take it for the successor, and
+// its answers must not bring them back.
+func TestCallsLeaveForTheNewLeaderAndStayAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const election = 900 * time.Millisecond
+		f, hangs, begun := newFleet(t), make(chan struct{}), time.Now()
+		old := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			select {
+			case <-hangs:
+				return nil, unanswered(ctx)
+			default:
+				return yes(ctx, method, req)
+			}
+		})
+		old.leader, old.onPing = n1, func(ctx context.Context) (any, error) {
+			old.mu.Unlock()
+			defer old.mu.Lock()
+			return nil, unanswered(ctx)
+		}
+		successor := f.member(n2, nil)
+		naming(successor, func() string {
+			if time.Since(begun) < election {
+				return n1
+			}
+			return n2
+		})
+		naming(f.member(n3, nil), func() string { return n1 })
+		c := f.client(nil, n1, n3, n2)
+		acquire := func() {
+			t.Helper()
+			if _, err := c.Acquire(t.Context(), acquireReq()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		synctest.Wait()
+		acquire()
+		close(hangs)
+		acquire()
+		moved := time.Since(begun)
+		if moved < election || moved > election+grpcclient.DoubtAfter || len(successor.acquires()) != 1 {
+			t.Errorf("the call has ended after %v; the new leader got %d", moved, len(successor.acquires()))
+		}
+		c.Heard(c.Endpoints()[1], "c1", n1)
+		if acquire(); time.Since(begun) != moved {
+			t.Errorf("the next call has waited for %v", time.Since(begun)-moved)
 		}
 	})
 }

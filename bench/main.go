@@ -48,9 +48,9 @@ func run(ctx context.Context) (err error) {
 	flag.IntVar(&p.rounds, "rounds", 5, "how often a figure for a target is measured; the others skip every second round")
 	flag.DurationVar(&p.duration, "duration", 2*time.Second, "how long one measurement for a target takes; the others take a fifth")
 	parts := flag.String("parts", "rates,overload,silence", "what to measure; overload is short for overload-500ms,overload-20s")
-	flag.IntVar(&p.callers, "callers", 8000, "how many callers make an overload")
+	flag.IntVar(&p.callers, "callers", 8000, "how many callers make an overload; 0 leaves it out")
 	flag.DurationVar(&p.overloadFor, "overload", 4*time.Second, "how long an overload lasts")
-	flag.IntVar(&p.silences, "silences", 2, "how often the leader goes silent in each round")
+	flag.IntVar(&p.silences, "silences", 2, "how often the leader goes silent in each round; 0 leaves that out")
 	flag.DurationVar(&p.roundTrip, "roundtrip", 0, "add this round trip to each connection of raftlock, and leave the other systems out")
 	flag.StringVar(&p.against, "against", "", "also measure each row of raftlock as of this `commit`, which must have Join")
 	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; it must be on a real disk")
@@ -59,8 +59,8 @@ func run(ctx context.Context) (err error) {
 	flag.StringVar(&p.cpuProfile, "cpuprofile", "", "run all systems in one process, and write its CPU profile to this `file`")
 	flag.Parse()
 
-	if min(p.rounds, p.callers, p.silences) < 1 || min(p.duration, p.overloadFor) <= 0 || p.refusers < 0 || p.roundTrip < 0 || flag.NArg() > 0 {
-		return errors.New("numbers and durations must be positive, -refusers and -roundtrip at least 0, and all arguments flags")
+	if p.rounds < 1 || min(p.duration, p.overloadFor) <= 0 || min(p.refusers, p.callers, p.silences) < 0 || p.roundTrip < 0 || flag.NArg() > 0 {
+		return errors.New("-rounds, -duration and -overload must be positive, other numbers at least 0, and all arguments flags")
 	}
 	if p.workers, err = parseWorkers(*workers); err != nil {
 		return err

@@ -111,11 +111,11 @@ func (p plan) turn(s system, round int) *turn {
 		add(p.headline(), p.duration) // the overload is compared with this rate
 	}
 	for _, part := range overloads {
-		if p.measures(s, part) && (s.family != "etcd" || round == 0) { // no ratio needs etcd
+		if p.measures(s, part) && p.callers > 0 && (s.family != "etcd" || round == 0) { // no ratio needs etcd
 			add(p.overload(part), p.overloadFor)
 		}
 	}
-	if p.measures(s, silence) {
+	if p.measures(s, silence) && p.silences > 0 {
 		add(leaderSilence, 0)
 	}
 	return t

@@ -18,31 +18,17 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	docs, data := copyOfDocs(t), t.TempDir()
-	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms -callers 4 -overload 200ms -silences 1", docs, data)
-	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
-	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
-	out, err := compare.CombinedOutput()
-	if err != nil {
-		t.Fatalf("make compare: %v\n%s", err, out)
-	}
+	docs, out := runCompare(t, "-callers 0 -silences 0")
 	page := readFile(t, docs, "reference/benchmarks.md")
-	wantAll(t, page, "1 × 20ms", "p50 / p99", "| failover", "| 4 callers for 200ms, deadline 500ms |", "| 4 callers for 200ms, deadline 20s |")
-	for _, caller := range []string{"follower | 2", "non-member | 2", "remote | 4"} {
-		wantAll(t, page, "five instances | "+caller+" |")
-	}
-	wantAll(t, string(out), "| hand-overs")
+	wantAll(t, page, "1 × 20ms", "p50 / p99", "| failover")
+	wantAll(t, out, "| hand-overs")
 	if readFile(t, docs, "do-pairs-4-round1.pprof") == "" {
 		t.Error("the profile is empty")
 	}
 	for _, s := range chosen {
 		if s.commit != "" {
-			wantAll(t, string(out), "to commit "+s.commit+" | 1 |")
+			wantAll(t, out, "to commit "+s.commit+" | 1 |")
 			continue
-		}
-		overloadRow := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(s.label) + ` .*% \| +[0-9.]+ / [0-9.]+ \| +(-|[01] of 1) \|$`)
-		if s.isIn(shortOverload) && len(overloadRow.FindAllString(page, -1)) != len(overloads) {
-			t.Errorf("%s is not in both tables of the overload:\n%s", s.label, page)
 		}
 		if !s.isIn(rates) {
 			continue
@@ -54,9 +40,34 @@ func TestEverySystemGrantsAndRefuses(t *testing.T) {
 		wantAll(t, readFile(t, docs, "pictures/bench-bars.svg"), s.label)
 		wantAll(t, readFile(t, docs, "pictures/bench-curves.svg"), s.label)
 	}
+}
+
+// Each of these measurements starts a cluster, so only a few systems take part.
+func TestOverloadAndSilenceReachThePage(t *testing.T) {
+	docs, _ := runCompare(t, "-systems join-remote,join-five,redis -callers 4 -overload 200ms -silences 1")
+	page := readFile(t, docs, "reference/benchmarks.md")
+	wantAll(t, page, "| 4 callers for 200ms, deadline 500ms |", "| 4 callers for 200ms, deadline 20s |",
+		"five instances | follower | 2 |", "five instances | non-member | 2 |", "five instances | remote | 4 |")
+	if rows := regexp.MustCompile(`(?m)^\| raftlock Do, Join, remote .* [01] of 1 \|$`).FindAllString(page, -1); len(rows) != len(overloads) {
+		t.Errorf("the remote client is not in both tables of the overload:\n%s", page)
+	}
+}
+
+// runCompare runs make compare for a moment. It returns the copy of the docs that it has rewritten, and its output.
+func runCompare(t *testing.T, flags string) (docs, output string) {
+	t.Helper()
+	docs, data := copyOfDocs(t), t.TempDir()
+	args := fmt.Sprintf("ARGS=-docs %q -profiles %[1]q -dir %q -workers 1,4 -refusers 4 -rounds 1 -duration 20ms %s", docs, data, flags)
+	compare := exec.CommandContext(t.Context(), "make", "-C", "..", "compare", args)
+	compare.Env = append(os.Environ(), "MAKEFLAGS=") // not those of the make that runs this test
+	out, err := compare.CombinedOutput()
+	if err != nil {
+		t.Fatalf("make compare: %v\n%s", err, out)
+	}
 	if left, err := os.ReadDir(data); err != nil || len(left) > 0 {
 		t.Errorf("the run left %v behind (error: %v)", left, err)
 	}
+	return docs, string(out)
 }
 
 func TestTwinsDoWhatTheirOriginalsDo(t *testing.T) {

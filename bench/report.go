@@ -270,11 +270,11 @@ func (r *report) writeDocs(dir string) error {
 	if !ok {
 		return fmt.Errorf("%s needs the line %s, and below it %s", name, beginMarker, endMarker)
 	}
-	for file, text := range map[string]string{
-		"reference/benchmarks.md":   before + beginMarker + "\n\n" + r.summary() + "\n" + endMarker + after,
-		"pictures/bench-bars.svg":   r.bars(),
-		"pictures/bench-curves.svg": r.curves(),
-	} {
+	files := map[string]string{"reference/benchmarks.md": before + beginMarker + "\n\n" + r.summary() + "\n" + endMarker + after}
+	if len(r.rated()) > 0 {
+		files["pictures/bench-bars.svg"], files["pictures/bench-curves.svg"] = r.bars(), r.curves()
+	}
+	for file, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {
 			return err
 		}

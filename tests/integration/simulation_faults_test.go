@@ -100,6 +100,8 @@ func plagues() []fault {
 		{"client suspended", done(func(n *nemesis) { n.suspend() })},
 		{"clock of a client", done(func(n *nemesis) { n.desk().machine.SkewRate(n.ppm()) })},
 		{"client vanishes", done((*nemesis).vanish)},
+		{"burst", done((*nemesis).burst)},
+		{"burst alone", (*nemesis).burstAlone},
 		{"transfer", (*nemesis).transfer},
 		{"add", (*nemesis).add},
 		{"remove", (*nemesis).remove},

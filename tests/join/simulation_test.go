@@ -70,6 +70,7 @@ func simulate(t *testing.T, dice *rand.Rand) {
 	}
 	w.rage()
 	verify := keepsLock(t, w.Deployment)
+	w.burstAlone()
 	w.loseDisk()
 	switch w.rage(); {
 	case dice.IntN(2) == 0:
@@ -152,8 +153,12 @@ func (w *world) rage() {
 			w.down = w.some(2)
 			w.end([]func(...*testcluster.Instance){w.Kill, w.Stop}[fault%2], w.down...)
 		}
+		untilFault := w.span()
+		if w.dice.IntN(8) == 0 {
+			w.burst(untilFault)
+		}
 		w.stall(w.some(1)[0])
-		time.Sleep(w.span())
+		time.Sleep(untilFault)
 	}
 	mendAll(w.Deployment)
 	w.restart()

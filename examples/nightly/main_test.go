@@ -33,19 +33,20 @@ type service struct {
 	*testing.T
 	members   string
 	secret    string
+	period    time.Duration // of the reports
 	names     []string
 	out       *os.File
 	instances map[string]*exec.Cmd
 }
 
 // newService starts three members at once, as README.md says.
-func newService(t *testing.T) *service {
+func newService(t *testing.T, period time.Duration) *service {
 	out, err := os.OpenFile(filepath.Join(t.TempDir(), "out"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = out.Close() })
-	s := &service{T: t, out: out, secret: secret.New(), instances: map[string]*exec.Cmd{}}
+	s := &service{T: t, out: out, secret: secret.New(), period: period, instances: map[string]*exec.Cmd{}}
 	s.members = strings.Join([]string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}, ",")
 	s.names = []string{"n1", "n2", "n3"}
 	for _, name := range s.names {
@@ -74,7 +75,7 @@ func (s *service) found() {
 func (s *service) start(name string) {
 	instance := exec.CommandContext(s.Context(), os.Args[0])
 	instance.Env = []string{
-		"NIGHTLY_INSTANCE=1", "SCHEDULE=@every 2s",
+		"NIGHTLY_INSTANCE=1", "SCHEDULE=@every " + s.period.String(),
 		"RAFTLOCK_JOIN=" + s.members, "RAFTLOCK_SECRET=" + s.secret, "RAFTLOCK_NAME=" + name, "RAFTLOCK_DATA_DIR=" + name,
 	}
 	instance.Dir, instance.Stdout, instance.Stderr = filepath.Dir(s.out.Name()), s.out, s.Output()
@@ -109,7 +110,7 @@ func (s *service) await(more, maxRepeats int) {
 
 // The fourth instance has no vote.
 func TestFourInstances(t *testing.T) {
-	s := newService(t)
+	s := newService(t, 2*time.Second)
 	s.members += "," + testport.Reserve(t)
 	s.start("n4")
 	s.await(2, 0)
@@ -126,7 +127,7 @@ func TestFourInstances(t *testing.T) {
 // A kill may repeat the run that it interrupts.
 func TestLongInstancesAreKilledInTurn(t *testing.T) {
 	testsize.LongOnly(t)
-	s := newService(t)
+	s := newService(t, 2*time.Second)
 	s.await(2, 0)
 	for i, name := range s.names {
 		if err := s.instances[name].Process.Kill(); err != nil {

@@ -11,10 +11,13 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
-// Clusters store these locks, so the sample never changes.
-func TestStoredJobIsReadAndWrittenWhole(t *testing.T) {
+func TestReleasedJobIsReadAndWrittenWhole(t *testing.T) {
+	released.Each(t, "job.json", testReleasedJob)
+}
+
+func testReleasedJob(t *testing.T, file string) {
 	var locks map[string]map[string]string
-	released.RoundTrip(t, "testdata/job-version1.json", &locks)
+	released.RoundTrip(t, file, &locks)
 	var job Job
 	for name, metadata := range locks {
 		if err := job.Add(&client.LockInfo{LockID: name, Metadata: metadata}); err != nil {

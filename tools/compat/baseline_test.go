@@ -13,13 +13,15 @@ type baseline struct {
 	// laterCommands have scenarios, but did not exist yet.
 	laterCommands []string
 	hasJoin       bool
+	// hasRecovery: it has live recoveries, and job controls and histories.
+	hasRecovery bool
 }
 
 var baselines = []baseline{
 	{
 		commit:        "f3fc9f5c",
 		examples:      []string{"examples", "internal/certs", "internal/certtest", "internal/testport", "README.md", "docs/recipes.md"},
-		laterCommands: []string{"secret", "cert", "cron", "jobs", "init"},
+		laterCommands: []string{"secret", "cert", "cron", "jobs", "job", "init"},
 	},
 	{
 		commit: "1b52ace3",
@@ -28,7 +30,17 @@ var baselines = []baseline{
 			":!internal/*_test.go",
 			":!examples/nightly/main_test.go", // it needs the release's own server packages, so this example is only compiled
 		},
-		hasJoin: true,
+		laterCommands: []string{"job"},
+		hasJoin:       true,
+	},
+	{
+		commit: "49d9d721",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/recipes.md",
+			":!internal/*_test.go", ":!examples/nightly/main_test.go",
+		},
+		hasJoin:     true,
+		hasRecovery: true,
 	},
 }
 

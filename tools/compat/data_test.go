@@ -50,7 +50,7 @@ func TestJoinData(t *testing.T) {
 		}
 		fixture := b.fixture("join.zip")
 		if *record && !exists(fixture) {
-			recordJoinData(t, fixture, b.commit)
+			recordJoinData(t, fixture, b.commit, "write-join")
 		}
 		const want = "50 locks, 30 waiters, 20 shares, 3 jobs"
 		if got := run(t, unpack(t, fixture), program, "verify-join", "."); got != want {
@@ -59,14 +59,31 @@ func TestJoinData(t *testing.T) {
 	})
 }
 
+// The release has steered a job, and has begun a live recovery. The checkout finishes that.
+func TestRecoveryData(t *testing.T) {
+	program := buildDataset(t, checkout)
+	build(t, checkout, "raftlock", "./cmd/raftlock")
+	forEachBaseline(t, func(t *testing.T, b baseline) {
+		if !b.hasRecovery {
+			t.Skip("this release has no live recovery")
+		}
+		fixture := b.fixture("recovery.zip")
+		if *record && !exists(fixture) {
+			recordJoinData(t, fixture, b.commit, "write-join", "steer-job", "interrupt-recovery")
+		}
+		const want = "50 locks, 0 waiters, 20 shares, 2 attempts, 1 manual"
+		if got := run(t, unpack(t, fixture), program, "verify-recovery", "."); got != want {
+			t.Errorf("the survivor has %s, want %s", got, want)
+		}
+	})
+}
+
 // buildDataset compiles testdata/dataset against a source tree.
 func buildDataset(t *testing.T, tree string) string {
 	dir, err := filepath.Abs("testdata/dataset")
 	check(t, err)
-	files := glob(t, dir, "*.go")
-	if !exists(filepath.Join(tree, "schedule")) { // it came with Join
-		files = slices.DeleteFunc(files, func(file string) bool { return filepath.Base(file) == "join.go" })
-	}
+	needs := map[string]string{"join.go": "schedule", "recovery.go": "internal/jobrecord/control.go"} // these came with the features
+	files := slices.DeleteFunc(glob(t, dir, "*.go"), func(file string) bool { return !exists(filepath.Join(tree, needs[filepath.Base(file)])) })
 	return build(t, tree, "dataset", files...)
 }
 
@@ -76,12 +93,15 @@ func recordData(t *testing.T, fixture, commit string) {
 	packData(t, fixture, dir)
 }
 
-func recordJoinData(t *testing.T, fixture, commit string) {
+func recordJoinData(t *testing.T, fixture, commit string, steps ...string) {
 	dir, tree := t.TempDir(), source(t, commit)
 	command := build(t, tree, "raftlock", "./cmd/raftlock")
 	write(t, filepath.Join(dir, "secret"), run(t, dir, command, "secret"))
 	run(t, dir, command, "cert", "billing", "--secret-file", "secret", "--valid-for", "876000h")
-	run(t, dir, buildDataset(t, tree), "write-join", ".")
+	program := buildDataset(t, tree)
+	for _, step := range steps {
+		run(t, dir, program, step, ".")
+	}
 	packData(t, fixture, dir)
 }
 

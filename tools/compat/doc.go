@@ -7,6 +7,7 @@
 //	COMMIT/commands.txt   exit codes and --json fields, from a cluster of three (Linux)
 //	COMMIT/examples.zip   the release's examples and their tests
 //	COMMIT/join.zip       four directories of Join with job records, their secret, a certificate and an HTTP lease
+//	COMMIT/recovery.zip   the same with a job's controls and history, in the middle of a live recovery
 //	formatN.zip           three data directories of log format N
 //
 // testdata/dataset writes the directories. testdata/recorders writes samples of smaller formats, such as

@@ -76,7 +76,7 @@ func TestNoRemovalCostsTheMajorityOrTheThirdVoter(t *testing.T) {
 // The leader sends these words to the other instances. New ones go at the end.
 func TestReleasedStepsKeepTheirWords(t *testing.T) {
 	got := fmt.Sprintln(Wait, Add, Remove, Replace, Transfer,
-		TooFew, TooMany, Closing, Dead, DiskLost, Zones, Stalled, Silent, CatchingUp, NoReport, NoSuccessor)
+		TooFew, TooMany, Closing, Dead, DiskLost, Zones, Stalled, Silent, CatchingUp, NoReport, NoSuccessor, Resigned, Ephemeral)
 	released.Each(t, "steps.txt", func(t *testing.T, file string) {
 		if want := strings.TrimSpace(string(released.Read(t, file))); !strings.HasPrefix(strings.TrimSpace(got)+" ", want+" ") {
 			t.Errorf("got %q, want %q", got, want)

@@ -177,6 +177,10 @@ bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 sizing: ## measure memory, disk, restart and failover with up to a million locks or waiters (Linux, minutes; BENCH=regexp)
 	$(GO) test -vet=off ./tests/e2e -run '^$$' -bench '^BenchmarkSizing$$/$(BENCH)' -benchtime 1x -timeout 0
 
+.PHONY: idle
+idle: ## measure the traffic of an idle cluster, in a network namespace of its own (Linux, a minute)
+	$(GO) test -vet=off ./tests/join -run '^$$' -bench '^BenchmarkIdleTraffic$$' -benchtime 1x -exec $(CURDIR)/scripts/own-network.sh
+
 .PHONY: many-jobs
 many-jobs: ## measure 10 000 jobs that are due together, in virtual time and with processes (an idle machine, minutes)
 	RAFTLOCK_LONG=1 RAFTLOCK_MEASURE=1 $(GO) test -v -p 1 -count=1 -timeout 30m ./schedule ./tests/jobs -run 'DueTogether|TenThousandJobs'

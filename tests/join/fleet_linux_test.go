@@ -55,7 +55,8 @@ func resolverAt(server string) *net.Resolver {
 	}}
 }
 
-// runInstance is a service that takes a lock again and again, until its input ends.
+// runInstance is a service that takes a lock again and again, until its input ends. With JOIN_IDLE,
+// it takes only one.
 func runInstance() error {
 	net.DefaultResolver = resolverAt(os.Getenv("JOIN_DNS"))
 	ctx, stop := context.WithCancel(context.Background())
@@ -71,7 +72,11 @@ func runInstance() error {
 		return err
 	}
 	fmt.Println(m.Name())
-	_, err = work(ctx, m.Client(), m.Name(), 100*time.Millisecond)
+	if os.Getenv("JOIN_IDLE") == "" {
+		_, err = work(ctx, m.Client(), m.Name(), 100*time.Millisecond)
+	} else if err = client.Do(ctx, m.Client(), m.Name(), func(context.Context, int64) error { return nil }); err == nil {
+		<-ctx.Done()
+	}
 	return errors.Join(err, m.Close())
 }
 

@@ -88,11 +88,11 @@ func (in *Instance) exportStoppedLog() (export exporter, err error) {
 func (in *Instance) relayBackup(ctx context.Context, s raftlock.PeerStream, addr string) bool {
 	question := in.message()
 	question.Backup = true
-	source, answer, err := in.dial(ctx, addr, question)
+	dialled, answer, err := in.dial(ctx, addr, question)
 	if err != nil {
 		return false
 	}
-	source = bind(ctx, source)
+	source := bind(ctx, dialled)
 	defer func() { _ = source.Close() }() // it was only read
 	if answer.Backup {
 		sendParts(s, answer, func(w io.Writer) error { return receiveParts(source, w) })

@@ -8,7 +8,8 @@
 // An instance owns a transport and a disk. While it has a seat, it lends both to a raftlock.Node.
 // Each seat begins on an erased disk, under a new raft id.
 //
-// Every instance reports to the leader, which answers with its view (polls.go, contacts.go). The leader
+// Every instance reports to the leader, which answers with its view (polls.go, contacts.go).
+// One byte stands for a message that has not changed (conversation.go). The leader
 // changes the roster as package autopilot says (pilot.go). An instance that finds its name there
 // starts a node (seat.go). Such a node never forms a cluster: only founding.go does, and a live
 // recovery (recover.go, survivor.go). operator.go is the side of the commands that ask for those.

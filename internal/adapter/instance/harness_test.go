@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -15,7 +16,7 @@ import (
 type site struct {
 	tb      testing.TB
 	network *memnet.Network
-	dials   atomic.Int64
+	traffic traffic
 	join    atomic.Pointer[[]string]
 }
 
@@ -35,7 +36,7 @@ func (s *site) list(hosts ...string) {
 
 func (s *site) open(host string, disk *memoryDisk, adjust ...func(*Config)) (*Instance, error) {
 	cfg := Config{
-		Host: host, Address: host + ":1", Disk: disk, Transport: countingTransport{s.network.Transport(host + ":1"), &s.dials},
+		Host: host, Address: host + ":1", Disk: disk, Transport: countingTransport{s.network.Transport(host + ":1"), &s.traffic},
 		Resolve: func(context.Context) ([]string, error) { return slices.Clone(*s.join.Load()), nil },
 	}
 	for _, change := range adjust {
@@ -64,6 +65,17 @@ func (s *site) found(hosts ...string) (all []*Instance) {
 	return all
 }
 
+// withClients makes a cluster of three voters and these further hosts, and waits until it is idle.
+func (s *site) withClients(hosts ...string) (leader *Instance, clients []*Instance) {
+	voters := s.found("a", "b", "c")
+	for _, host := range hosts {
+		clients = append(clients, s.start(host))
+		time.Sleep(70 * time.Millisecond) // so they report in turn
+	}
+	time.Sleep(10 * time.Second)
+	return voters[slices.IndexFunc(voters, func(in *Instance) bool { return in.Node().IsLeader() })], clients
+}
+
 func (s *site) init(at *Instance, expect int) {
 	ctx, cancel := context.WithTimeout(s.tb.Context(), time.Minute)
 	defer cancel()
@@ -82,14 +94,45 @@ func (s *site) check(err error) {
 	}
 }
 
+// traffic counts the dials of all instances, and their questions and answers: whole ones, and repeats.
+type traffic struct{ dials, messages, repeats atomic.Int64 }
+
+func (t *traffic) count(frame []byte) {
+	if bytes.HasPrefix(frame, []byte(messagePrefix)) {
+		t.messages.Add(1)
+	} else if string(frame) == repeatFrame {
+		t.repeats.Add(1)
+	}
+}
+
 type countingTransport struct {
 	raftlock.Transport
-	dials *atomic.Int64
+	*traffic
 }
 
 func (t countingTransport) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
 	t.dials.Add(1)
-	return t.Transport.Dial(ctx, addr)
+	s, err := t.Transport.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return countingStream{bind(context.Background(), s), t.traffic}, nil
+}
+
+type countingStream struct {
+	*stream
+	*traffic
+}
+
+func (s countingStream) Send(frame []byte) error {
+	s.count(frame)
+	return s.stream.Send(frame)
+}
+
+func (s countingStream) Recv() ([]byte, error) {
+	frame, err := s.stream.Recv()
+	s.count(frame)
+	return frame, err
 }
 
 type memoryDisk struct {

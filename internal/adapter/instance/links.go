@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 )
 
@@ -16,8 +15,8 @@ type link struct {
 	busy  chan struct{} // has a token during a question, which owns the fields below users
 	users int           // belongs to Instance.mu
 
-	stream raftlock.PeerStream // nil after a failure
-	err    error               // of the last question
+	stream *conversation // nil after a failure
+	err    error         // of the last question
 	usedAt time.Time
 }
 
@@ -101,7 +100,7 @@ func (in *Instance) askOverLink(ctx context.Context, addr string) (answer *messa
 }
 
 // dial opens a stream with a first question. After a success, the caller closes the stream.
-func (in *Instance) dial(ctx context.Context, addr string, question *message) (raftlock.PeerStream, *message, error) {
+func (in *Instance) dial(ctx context.Context, addr string, question *message) (*conversation, *message, error) {
 	dialing, cancel := context.WithTimeout(ctx, in.reportTimeout)
 	defer cancel()
 	s, err := in.cfg.Transport.Dial(dialing, addr)
@@ -109,15 +108,16 @@ func (in *Instance) dial(ctx context.Context, addr string, question *message) (r
 		return nil, nil, err
 	}
 	question.From = in.message().From // it may have begun to close during the dial
-	answer, err := in.talk(ctx, s, question)
+	c := &conversation{PeerStream: s}
+	answer, err := in.talk(ctx, c, question)
 	if err != nil {
 		_ = s.Close() // err is what matters
 		return nil, nil, err
 	}
-	return s, answer, nil
+	return c, answer, nil
 }
 
-func (in *Instance) talk(ctx context.Context, s raftlock.PeerStream, question *message) (*message, error) {
+func (in *Instance) talk(ctx context.Context, c *conversation, question *message) (*message, error) {
 	limit := in.reportTimeout
 	if question.Init != nil {
 		limit *= 10 // the founder asks all others, and writes
@@ -127,11 +127,11 @@ func (in *Instance) talk(ctx context.Context, s raftlock.PeerStream, question *m
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	answer, err := exchange(ctx, s, question)
+	answer, err := c.exchange(ctx, question)
 	if err != nil {
 		return nil, err
 	}
-	return answer, in.hear(s, answer)
+	return answer, in.hear(c.PeerStream, answer)
 }
 
 // survey asks all addresses at once. If one answer is enough, the other questions fail.

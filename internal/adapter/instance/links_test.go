@@ -19,9 +19,9 @@ func dialRate(tb testing.TB, n int) float64 {
 	}
 	const span = 16 * time.Second
 	time.Sleep(span)
-	s.dials.Store(0)
+	s.traffic.dials.Store(0)
 	time.Sleep(span)
-	return float64(s.dials.Load()) / span.Seconds()
+	return float64(s.traffic.dials.Load()) / span.Seconds()
 }
 
 func TestWaitingInstancesKeepTheirConnections(t *testing.T) {

@@ -39,13 +39,13 @@ type Operator struct {
 // Init asks the instances in turn to found a cluster, and waits until that serves. It
 // retries until ctx ends, except after autopilot.ErrClusterExists.
 func (o Operator) Init(ctx context.Context, req InitRequest) error {
-	err := o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
+	err := o.retry(ctx, func(s *conversation) (bool, error) {
 		if req.Expect != 0 {
 			if err := requireProtocol(ctx, s); err != nil {
 				return false, err
 			}
 		}
-		_, err := exchange(ctx, s, &message{Init: &req})
+		_, err := s.exchange(ctx, &message{Init: &req})
 		return errors.Is(err, autopilot.ErrClusterExists), err
 	})
 	if err == nil {
@@ -62,8 +62,8 @@ func (o Operator) Init(ctx context.Context, req InitRequest) error {
 // Recover asks the instances in turn to lead a live recovery, and waits until the cluster has a
 // leader. It repeats an attempt that was interrupted, but not one that was refused.
 func (o Operator) Recover(ctx context.Context, req RecoverRequest) (plan RecoveryPlan, err error) {
-	err = o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
-		answer, err := exchange(ctx, s, &message{Recover: &req})
+	err = o.retry(ctx, func(s *conversation) (bool, error) {
+		answer, err := s.exchange(ctx, &message{Recover: &req})
 		switch {
 		case err != nil:
 			return false, err
@@ -83,8 +83,8 @@ func (o Operator) Recover(ctx context.Context, req RecoverRequest) (plan Recover
 
 // Backup writes a snapshot to w. It reports whether its source has a leader.
 func (o Operator) Backup(ctx context.Context, w io.Writer) (current bool, err error) {
-	err = o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
-		answer, err := exchange(ctx, s, &message{Backup: true})
+	err = o.retry(ctx, func(s *conversation) (bool, error) {
+		answer, err := s.exchange(ctx, &message{Backup: true})
 		if err != nil || !answer.Backup {
 			return false, cmp.Or(err, errOlderBuild)
 		}
@@ -97,8 +97,8 @@ func (o Operator) Backup(ctx context.Context, w io.Writer) (current bool, err er
 
 // awaitCluster waits until an instance is ready, and hears a leader.
 func (o Operator) awaitCluster(ctx context.Context, meanwhile string) error {
-	return o.retry(ctx, func(s raftlock.PeerStream) (bool, error) {
-		if answer, err := exchange(ctx, s, &message{}); err != nil || !answer.Ready || answer.Leader == "" {
+	return o.retry(ctx, func(s *conversation) (bool, error) {
+		if answer, err := s.exchange(ctx, &message{}); err != nil || !answer.Ready || answer.Leader == "" {
 			return false, errors.New(meanwhile)
 		}
 		return true, nil
@@ -107,7 +107,7 @@ func (o Operator) awaitCluster(ctx context.Context, meanwhile string) error {
 
 // retry tries the addresses in turn, until try succeeds or calls its error final. When ctx ends,
 // it prefers an instance's explanation to a failed dial.
-func (o Operator) retry(ctx context.Context, try func(raftlock.PeerStream) (final bool, _ error)) error {
+func (o Operator) retry(ctx context.Context, try func(*conversation) (final bool, _ error)) error {
 	var explained, unreached error
 	begun, tell := time.Now(), o.Waits
 	for i := 0; ctx.Err() == nil; i++ {
@@ -122,7 +122,7 @@ func (o Operator) retry(ctx context.Context, try func(raftlock.PeerStream) (fina
 		why, final := &unreached, false
 		if err == nil {
 			why = &explained
-			final, err = try(s)
+			final, err = try(&conversation{PeerStream: s})
 			_ = s.Close() // the answer is here, or the error that matters
 		}
 		if err == nil || final {
@@ -137,8 +137,8 @@ func (o Operator) retry(ctx context.Context, try func(raftlock.PeerStream) (fina
 }
 
 // requireProtocol refuses an instance that would ignore a part of the next question.
-func requireProtocol(ctx context.Context, s raftlock.PeerStream) error {
-	answer, err := exchange(ctx, s, &message{})
+func requireProtocol(ctx context.Context, s *conversation) error {
+	answer, err := s.exchange(ctx, &message{})
 	if err == nil && answer.From.Protocol < autopilot.Protocol {
 		return errOlderBuild
 	}

@@ -59,6 +59,8 @@ func (in *Instance) lead() {
 		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause, Protocol: autopilot.OldestProtocol(state.Instances),
 		Missing: seen.Missing, Conflict: k.conflict,
 	}
+	// The order of the last reports was for the step. With it, the view would change all the time.
+	slices.SortFunc(v.Instances, func(a, b autopilot.Report) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	if time.Since(p.lastAt) < recent {
 		v.Last = p.last
 	}

@@ -24,6 +24,8 @@ type message struct {
 	From        *autopilot.Report `json:"instance"` // nil from raftlock init; it must come first
 	ClusterName string            `json:"cluster_name"`
 	Process     autopilot.Process `json:"process,omitzero"`
+	// Repeats is the version of repeated messages that the sender reads: see conversation.
+	Repeats int `json:"repeats,omitempty"`
 
 	// Tunnel asks to carry gRPC on the rest of the stream.
 	Tunnel bool         `json:"tunnel,omitempty"`
@@ -110,7 +112,7 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 
 func (in *Instance) message() *message {
 	k := in.currentState()
-	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Process: in.process(&k), Ready: chans.IsClosed(in.ready)}
+	m := &message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Process: in.process(&k), Repeats: repeatVersion, Ready: chans.IsClosed(in.ready)}
 	if in.hasLeader(&k) {
 		m.Leader, m.Roster = k.view.Leader, k.view.Index
 	}
@@ -126,12 +128,12 @@ func send(s raftlock.PeerStream, m any) error {
 }
 
 // exchange sends a question, and returns the answer. It closes the stream if ctx ends first.
-func exchange(ctx context.Context, s raftlock.PeerStream, question *message) (*message, error) {
-	defer bind(ctx, s).unbind()
-	if err := send(s, question); err != nil {
+func (c *conversation) exchange(ctx context.Context, question *message) (*message, error) {
+	defer bind(ctx, c).unbind()
+	if err := c.say(question); err != nil {
 		return nil, err
 	}
-	frame, err := s.Recv()
+	frame, err := c.listen()
 	if err != nil {
 		return nil, cmp.Or(ctx.Err(), err)
 	}
@@ -146,6 +148,7 @@ func exchange(ctx context.Context, s raftlock.PeerStream, question *message) (*m
 	case answer.Error != "" || answer.From == nil:
 		return nil, errors.New(input.Printable(answer.Error, 1000))
 	}
+	c.meet(answer)
 	return answer, nil
 }
 
@@ -153,7 +156,8 @@ func exchange(ctx context.Context, s raftlock.PeerStream, question *message) (*m
 func (in *Instance) accept(s raftlock.PeerStream) {
 	idle := time.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = s.Close() })
 	defer idle.Stop()
-	frame, err := s.Recv()
+	c := &conversation{PeerStream: s}
+	frame, err := c.listen()
 	if err == nil && !bytes.HasPrefix(frame, []byte(messagePrefix)) {
 		if seat := in.currentState().seat; seat != nil {
 			idle.Stop()
@@ -163,7 +167,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 		}
 		return
 	}
-	for ; err == nil; frame, err = s.Recv() {
+	for ; err == nil; frame, err = c.listen() {
 		question, refused := in.admit(s, frame)
 		if refused != nil {
 			in.refusals.Warn(in.log, time.Now(), "another instance was refused", "reason", refused)
@@ -175,7 +179,8 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 			in.serveBackup(s, question.From == nil)
 			return
 		}
-		if send(s, in.answer(question)) == nil && question.Tunnel {
+		c.meet(question)
+		if c.say(in.answer(question)) == nil && question.Tunnel {
 			in.tunnels.serve(s, question.From.Address)
 			return
 		}

@@ -59,7 +59,8 @@ func (in *Instance) hear(s raftlock.PeerStream, m *message) error {
 		if v.Index > k.view.Index {
 			in.hurry()
 		}
-		k.view, k.viewAt, k.Cluster, k.Pause, k.Roster = *v, time.Now(), from.Cluster, v.Pause, v.Index
+		k.Cluster, k.Pause = from.Cluster, v.Pause
+		in.takeView(v)
 	}
 	return nil
 }

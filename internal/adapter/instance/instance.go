@@ -70,7 +70,7 @@ type Instance struct {
 	life    *lifetime.Lifetime
 	log     *slog.Logger
 	started time.Time
-	// An instance reports once an interval. An answer may take reportTimeout, and counts for as long.
+	// An instance reports once an interval, or see reportPause. An answer may take reportTimeout, and counts for as long.
 	interval, reportTimeout time.Duration
 
 	processID uint64
@@ -90,6 +90,7 @@ type Instance struct {
 	// These belong to the goroutine of run.
 	stored      state
 	polls       map[string]*poll // by address
+	overdue     *time.Timer      // begins a turn at viewDue
 	pilot       *pilot           // of the last term that it has led
 	directAt    string           // the own address, as the host's client knows it
 	stoppedLog  autopilot.Log    // while a recovery has stopped the node
@@ -119,6 +120,7 @@ type knowledge struct {
 	resigns       bool // see autopilot.Report
 	view          view
 	viewAt        time.Time
+	viewDue       time.Time // from then on, it looks for another leader
 	newUntil      time.Time // see holdsRolloutBack
 	uniqueSince   time.Time // when unique was closed
 	clientAddress string
@@ -211,12 +213,15 @@ func (in *Instance) open() error {
 func (in *Instance) run() error {
 	ticker := time.NewTicker(in.interval)
 	defer ticker.Stop()
+	in.overdue = time.NewTimer(in.interval)
+	defer in.overdue.Stop()
 	for {
 		if err := in.turn(); err != nil {
 			return err
 		}
 		select {
 		case <-ticker.C:
+		case <-in.overdue.C:
 		case <-in.wake:
 		case task := <-in.tasks:
 			if err := task(); err != nil {

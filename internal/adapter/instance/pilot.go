@@ -66,7 +66,7 @@ func (in *Instance) lead() {
 	}
 	in.update(func(k *knowledge) {
 		if v.Index >= k.view.Index {
-			k.view, k.viewAt, k.Roster = v, time.Now(), v.Index
+			in.takeView(&v)
 		}
 	})
 	if idle && !seen.Changing {

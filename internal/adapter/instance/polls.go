@@ -102,10 +102,26 @@ type poll struct {
 	stop   context.CancelFunc
 }
 
-// wantedPolls names the leader. The longer that is silent, the more others it names. An address is
+// reportPause is the time from an answer of the leader to the next report. The packets of a report
+// cost more than its contents, so a non-member reports half as often while no change is in sight.
+func (in *Instance) reportPause(k *knowledge) time.Duration {
+	if _, listed := k.view.seat(k.Name); listed || k.view.Next.Action != autopilot.None || len(k.view.Missing) > 0 {
+		return in.interval
+	}
+	return 2 * in.interval
+}
+
+// takeView stores a leader's view. The next one may take the pause, and one interval for its way. in.mu is held.
+func (in *Instance) takeView(v *view) {
+	k := &in.mu.knowledge
+	k.view, k.viewAt, k.Roster = *v, time.Now(), v.Index
+	k.viewDue = k.viewAt.Add(in.reportPause(k) + in.interval)
+}
+
+// wantedPolls names the leader. Once its view is overdue, it names others, too. An address is
 // urgent if it may soon lead.
 func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
-	led, late := in.hasLeader(k), time.Since(k.viewAt) > 2*in.interval
+	led, late := in.hasLeader(k), !time.Now().Before(k.viewDue)
 	urgent = map[string]bool{}
 	in.mu.Lock()
 	for addr, a := range in.mu.answers { // a second cluster may answer only after this instance has joined the first
@@ -134,6 +150,9 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 }
 
 func (in *Instance) choosePolls(k *knowledge) {
+	if wait := time.Until(k.viewDue); wait > 0 {
+		in.overdue.Reset(wait)
+	}
 	wanted := in.wantedPolls(k)
 	for addr, p := range in.polls {
 		if _, ok := wanted[addr]; !ok {
@@ -160,13 +179,32 @@ func (in *Instance) choosePolls(k *knowledge) {
 // poll reports to an address until ctx ends. Its longest pause keeps the stream open.
 func (in *Instance) poll(ctx context.Context, addr string, p *poll) {
 	for pause := in.interval; ctx.Err() == nil; in.life.Clock.SleepUnless(ctx, pause, p.wake) {
-		switch answer := in.ask(ctx, addr); {
+		asked := time.Now()
+		answer := in.ask(ctx, addr)
+		k := in.currentState()
+		leader, viewed := addr == k.view.Leader, !k.viewAt.Before(asked)
+		if leader && !viewed {
+			in.missView(asked)
+		}
+		switch {
 		case !p.urgent.Load():
 			pause = min(2*pause, in.reportTimeout)
 		case answer.Err != nil:
 			pause = 2 * in.interval
+		case leader && viewed:
+			pause = in.reportPause(&k)
 		default:
 			pause = in.interval
 		}
 	}
+}
+
+// missView makes the view overdue at once: the leader has not answered a report with one.
+func (in *Instance) missView(asked time.Time) {
+	in.update(func(k *knowledge) {
+		if now := time.Now(); k.viewAt.Before(asked) && now.Before(k.viewDue) {
+			k.viewDue = now
+			in.hurry()
+		}
+	})
 }

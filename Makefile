@@ -174,8 +174,8 @@ bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(BENCHPKGS)
 
 .PHONY: sizing
-sizing: ## measure memory, disk, restart and failover with up to a million locks or waiters (Linux, minutes; BENCH=regexp)
-	$(GO) test -vet=off ./tests/e2e -run '^$$' -bench '^BenchmarkSizing$$/$(BENCH)' -benchtime 1x -timeout 0
+sizing: ## measure memory, disk, restart and failover from a small table to a million locks or waiters (Linux, minutes; BENCH=regexp)
+	$(GO) test -vet=off -p 1 ./tests/join ./tests/e2e -run '^$$' -bench '^BenchmarkSizing$$/$(BENCH)' -benchtime 1x -timeout 0
 
 .PHONY: idle
 idle: ## measure the traffic of an idle cluster, in a network namespace of its own (Linux, a minute)

@@ -1,6 +1,7 @@
 package raftlock
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -72,6 +74,14 @@ type Config struct {
 	// Warnings, if set, returns what only the host knows to break soon, such as a
 	// certificate that expires. The status page shows it. It must not block for long.
 	Warnings func() []string
+
+	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the
+	// defaults of Limits and Snapshots. Zero keeps them.
+	Memory int64
+
+	// FreeBytes, if set, returns how much room Storage has left, or -1 if that is unknown. With
+	// little room, the member takes snapshots earlier. It is called at each tick, and must not block.
+	FreeBytes func() int64
 }
 
 // Limits are bounds on input. Zero means the default; a value below the
@@ -118,7 +128,8 @@ const (
 	tenYears = 10 * 365 * 24 * time.Hour
 )
 
-// WithDefaults returns the configuration as Open would use it.
+// WithDefaults returns the configuration as Open would use it. Fields of Snapshots stay
+// zero, because their defaults are no fixed numbers.
 func (c Config) WithDefaults() Config {
 	c.setDefaults()
 	return c
@@ -136,8 +147,8 @@ func (c *Config) setDefaults() {
 		c.InitialCluster = map[string]string{c.Name: ""}
 	}
 	c.InitialCluster = maps.Clone(c.InitialCluster)
+	c.fitMemory()
 	c.Limits.setDefaults()
-	c.Snapshots.setDefaults()
 }
 
 func (l *Limits) setDefaults() {
@@ -200,6 +211,7 @@ func (c *Config) validate() error {
 	within(fault, "TickInterval", c.TickInterval, time.Millisecond, time.Minute)
 	within(fault, "ElectionTicks", c.ElectionTicks, 3, 1000)
 	within(fault, "RequestTimeout", c.RequestTimeout, 10*time.Millisecond, tenYears)
+	c.validateMemory(fault)
 	c.Limits.validate(fault)
 	c.Snapshots.validate(fault)
 	return errors.Join(errs...)
@@ -225,30 +237,46 @@ func within[T int | int64 | time.Duration](fault func(string, string, ...any), f
 }
 
 // Snapshots says when a member takes a snapshot, and how much of the log it
-// keeps behind one. Zero means the default.
+// keeps behind one. Each field is at least 1 KiB, and at most 1 TiB.
+//
+// Zero means that the field follows the table: it is 16 times the last snapshot, or the log of
+// the last two election time-outs if that is more. It stays between 4 MiB and 64 MiB, and
+// Config.Memory lowers these bounds.
 type Snapshots struct {
 	// MinLogBytes is how many bytes of log make a snapshot due: these, or four
-	// times the last snapshot, if that is more. Default 64 MiB, at least 1 KiB, at
-	// most 1 TiB. Less costs more writing; more makes a restart read more.
+	// times the last snapshot, if that is more. Less costs more writing; more makes
+	// a restart read more. A disk that is filling makes a snapshot due earlier.
 	MinLogBytes int
 	// KeepLogBytes is about how many bytes of entries a member keeps in memory
 	// behind its snapshot, for members that were away for a while: one that lacks
-	// more gets a snapshot. Default 64 MiB, at least 1 KiB, at most 1 TiB.
+	// more gets a snapshot.
 	KeepLogBytes int
 }
 
 const (
-	defaultSnapshotLog = 64 << 20
-	smallestSnapshot   = 1 << 10
-	largestSnapshot    = min(1<<40, math.MaxInt) // an int may have 32 bits
+	// With leastDefaultLog, the log between the older snapshot and the next fits into one segment on disk.
+	leastDefaultLog  = 4 << 20
+	mostDefaultLog   = 64 << 20
+	smallestSnapshot = 1 << 10
+	largestSnapshot  = min(1<<40, math.MaxInt) // an int may have 32 bits
 )
 
-func (s *Snapshots) setDefaults() {
-	setDefault(&s.MinLogBytes, defaultSnapshotLog)
-	setDefault(&s.KeepLogBytes, defaultSnapshotLog)
+// compaction returns Snapshots with the bounds of its defaults.
+func (c *Config) compaction() replica.Compaction {
+	return replica.Compaction{
+		MinLog:  logSize(c.Snapshots.MinLogBytes, c.shareOfMemory(16, mostDefaultLog)),
+		KeepLog: logSize(c.Snapshots.KeepLogBytes, c.shareOfMemory(32, mostDefaultLog)),
+	}
+}
+
+func logSize(given int, most int64) replica.LogSize {
+	if given != 0 {
+		return replica.FixedLog(given)
+	}
+	return replica.LogSize{Least: uint64(min(leastDefaultLog, most)), Most: uint64(most)}
 }
 
 func (s *Snapshots) validate(fault func(field, format string, args ...any)) {
-	within(fault, "Snapshots.MinLogBytes", s.MinLogBytes, smallestSnapshot, largestSnapshot)
-	within(fault, "Snapshots.KeepLogBytes", s.KeepLogBytes, smallestSnapshot, largestSnapshot)
+	within(fault, "Snapshots.MinLogBytes", cmp.Or(s.MinLogBytes, leastDefaultLog), smallestSnapshot, largestSnapshot)
+	within(fault, "Snapshots.KeepLogBytes", cmp.Or(s.KeepLogBytes, leastDefaultLog), smallestSnapshot, largestSnapshot)
 }

@@ -294,7 +294,7 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, found *bootstrap.Recovered
 		Log: log, Table: NewStateMachine(), State: found.State, Roster: found.Members,
 		Known: found.Newest(id), Met: n.bootstrap.Formats(),
 		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
-		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: replica.Compaction(n.cfg.Snapshots),
+		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: n.cfg.compaction(), FreeBytes: n.cfg.FreeBytes,
 		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
 	}
 }

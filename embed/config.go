@@ -190,12 +190,12 @@ type Config struct {
 	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
 	// of Limits and Snapshots, and the room for clients.
 	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
-	// double the figure. Zero keeps the defaults, which need several GiB.
+	// double the figure. Zero keeps the defaults, with which a full table needs several GiB.
 	Memory int64
 	// Limits bound what callers may ask; those of the leader count.
 	Limits raftlock.Limits
-	// Snapshots bound the log, on disk and in memory. The zero value is right but
-	// for tests.
+	// Snapshots bound the log, on disk and in memory. With the zero value, the log
+	// follows the size of the lock table.
 	Snapshots raftlock.Snapshots
 
 	// --- Timing ---
@@ -291,7 +291,6 @@ func (c *Config) setDefaults() {
 	for name, addr := range c.InitialCluster {
 		c.InitialCluster[name] = trimPort(addr)
 	}
-	c.fitMemory()
 	if c.Audit == nil && c.Logger != nil {
 		c.Audit = c.Logger.With("log", "audit")
 	}
@@ -316,7 +315,7 @@ func (c *Config) node(storage *walstore.Store, transport *peerwire.Transport) ra
 		Name: c.Name, ClusterName: c.ClusterName, InitialCluster: c.InitialCluster, Readmit: c.Readmit,
 		ClientAddress: c.AdvertiseClient, Storage: storage, Transport: transport,
 		Logger: c.Logger, TickInterval: c.TickInterval, ElectionTicks: c.ElectionTicks,
-		RequestTimeout: c.RequestTimeout, Limits: c.Limits, Snapshots: c.Snapshots,
+		RequestTimeout: c.RequestTimeout, Limits: c.Limits, Snapshots: c.Snapshots, Memory: c.Memory,
 	}
 }
 
@@ -363,7 +362,6 @@ func (c *Config) validateCommon(fault func(field, format string, args ...any)) {
 	}
 	c.validatePeerCheck(fault)
 	c.validateClient(fault)
-	c.validateMemory(fault)
 }
 
 // validateStandalone refuses a cluster of one that nobody has asked for. A data

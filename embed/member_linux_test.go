@@ -277,7 +277,7 @@ func TestLongMemberOutlivesADiskThatWasFull(t *testing.T) {
 	t.Parallel()
 	disk, log := smallDisk(t, 200<<20), &logBook{}
 	cfg := aloneConfig(filepath.Join(disk, "n1"), log)
-	cfg.Snapshots = raftlock.Snapshots{} // they would make room
+	cfg.Snapshots = raftlock.Snapshots{MinLogBytes: 64 << 20} // earlier ones would make room
 	m := openMember(t, cfg)
 	awaitReady(t, "n1", m)
 	kept := acquire(t, m, "kept", "me")
@@ -299,6 +299,20 @@ func TestLongMemberOutlivesADiskThatWasFull(t *testing.T) {
 	writeUpTo(2)
 	if info := lockInfo(t, m, "kept"); info.Version != kept {
 		t.Errorf("the lock is now %+v", info)
+	}
+}
+
+// The settings ask for more log than the volume has room for.
+func TestLongFillingVolumeCausesEarlierSnapshots(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	log := &logBook{}
+	cfg := aloneConfig(filepath.Join(smallDisk(t, 64<<20), "n1"), log)
+	cfg.Snapshots = raftlock.Snapshots{MinLogBytes: 1 << 30}
+	m := openMember(t, cfg)
+	awaitReady(t, "n1", m)
+	for range 128 << 20 / (8 << 10) { // the metadata alone is twice the volume
+		release(t, m, "filler", "c", holdHeavy(t, m, "filler").Version)
 	}
 }
 

@@ -117,6 +117,7 @@ func (a *assembly) nodeConfig(maxAccepted int) (_ raftlock.Config, _ *peerwire.T
 	a.peerAddr, a.problem, a.host = peers.Addr().String(), faults.health, newResources(cfg)
 	a.logSize = &diskGauge{measure: func() int64 { return walstore.LogBytes(cfg.DataDir) }}
 	node.Warnings = func() []string { return append(faults.warnings(), a.host.warnings()...) }
+	node.FreeBytes = a.host.free.Load
 	return node, transport, nil
 }
 

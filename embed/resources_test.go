@@ -1,12 +1,16 @@
 package embed
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/metrics"
 
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
 )
@@ -33,6 +37,26 @@ func TestShortagesAreReportedWhileTheyLast(t *testing.T) {
 			t.Errorf("%s: warnings %q, log:\n%s", step.what, got, &log)
 		}
 	}
+}
+
+func TestFullDiskMakesASnapshotDue(t *testing.T) {
+	t.Parallel()
+	m, err := Start(t.Context(), Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 30}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	large := map[string]string{}
+	for i := range 32 {
+		large[fmt.Sprint(i)] = strings.Repeat("v", 256)
+	}
+	testwait.Until(t, time.Minute, time.Millisecond, "a snapshot", func() bool {
+		m.host.free.Store(0) // until the next sample
+		if err := client.Do(t.Context(), m.Client(), "job", func(context.Context, int64) error { return nil }, client.WithMetadata(large)); err != nil {
+			t.Fatal(err)
+		}
+		return m.Metrics(t.Context()).Snapshots.Taken != metrics.Results{}
+	})
 }
 
 func TestStatusAndMetricsTellOfABusyHost(t *testing.T) {

@@ -61,7 +61,7 @@ func startMember(tb testing.TB, disk storage.Storage, dial func(context.Context,
 		err := m.loop.Run(replica.Config{
 			Self: id.NodeID(), Cluster: id.ClusterID, Log: log, Table: NewTable(), Roster: found.Members,
 			Tick: tick, ElectionTicks: 10, RequestTimeout: timeout, Limits: bounds,
-			Compaction: replica.Compaction{MinLogBytes: 1 << 10, KeepLogBytes: 1 << 10}, Newest: command.NewestFormat, Logger: m.life.Logger,
+			Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 10), KeepLog: replica.FixedLog(1 << 10)}, Newest: command.NewestFormat, Logger: m.life.Logger,
 		}, m.peers)
 		m.life.End(err)
 		m.loop.Close(err)

@@ -274,7 +274,7 @@ func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine, li
 			ended <- l.Run(replica.Config{
 				Self: self, Log: log, Table: table, Logger: life.Logger, Newest: command.NewestFormat, Roster: roster,
 				Tick: tick, ElectionTicks: int(electionTimeout / tick), RequestTimeout: time.Minute,
-				Compaction: replica.Compaction{MinLogBytes: 1 << 20, KeepLogBytes: 1 << 20},
+				Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 20), KeepLog: replica.FixedLog(1 << 20)},
 				Limits:     &replica.Limits{MinTTL: time.Second, MaxTTL: time.Hour, Locks: 10, Bytes: 1 << 20, Pending: 10},
 			}, network)
 		}()

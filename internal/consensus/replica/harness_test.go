@@ -87,7 +87,7 @@ func newHarnessOfBuild(t *testing.T, size int, build command.Format) *harness {
 }
 
 var (
-	testCompaction = Compaction{MinLogBytes: 64 << 20, KeepLogBytes: 64 << 20}
+	testCompaction = Compaction{MinLog: FixedLog(64 << 20), KeepLog: FixedLog(64 << 20)}
 	testLimits     = Limits{
 		MinTTL: 100 * time.Millisecond, MaxTTL: 24 * time.Hour, DefaultTTL: 30 * time.Second, DefaultWait: time.Minute, MaxWait: 24 * time.Hour,
 		LockWaiters: 10_000, Locks: 4_000_000, Waiters: 1_000_000, Bytes: 2 << 30, Pending: 65_536,

@@ -43,6 +43,7 @@ type Config struct {
 	RequestTimeout time.Duration
 	Limits         *Limits
 	Compaction     Compaction
+	FreeBytes      func() int64   // on the disk, as measured last; negative if unknown. It may be nil, and must not block.
 	BatchCommands  int            // the most in one entry; 0 means 1024. A simulation has too few callers to fill that.
 	Newest         command.Format // the newest that this build reads and writes
 	Seed           uint64         // where the numbers of forwarded calls begin; random
@@ -233,6 +234,7 @@ func (r *Replica) MissedTime() {
 func (r *Replica) Tick(given, done uint64) {
 	r.ticks++
 	r.snapshots.tick()
+	r.watchLog()
 	r.pulse.tick()
 	r.proposals.refused = false
 	r.watchDisk(given, done)

@@ -63,16 +63,16 @@ type SendOrder struct {
 
 func newSnapshots(c Compaction) snapshots {
 	return snapshots{
-		policy:  compactionPolicy{Compaction: c},
+		policy:  newCompactionPolicy(c),
 		sending: map[uint64]transfer{}, failures: map[uint64]int{}, unreadable: map[uint64]int{},
 	}
 }
 
 // taken notes that a snapshot is on disk, and returns up to where the log can be cut. A
 // peer that is being sent a snapshot will need the entries after it.
-func (s *snapshots) taken(t *TakenSnapshot) (cut uint64) {
+func (s *snapshots) taken(t *TakenSnapshot, followers []uint64) (cut uint64) {
 	s.policy.since, s.policy.size = t.total, t.Size
-	cut = min(s.policy.cut(t.total), t.Header.Index)
+	cut = min(s.policy.cut(t.total, followers), t.Header.Index)
 	for _, sent := range s.sending {
 		if s.policy.holdsFor(sent) {
 			cut = min(cut, sent.index)

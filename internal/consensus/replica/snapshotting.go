@@ -67,12 +67,40 @@ func (r *Replica) SnapshotTaken(s *TakenSnapshot) {
 	if s.Header.Index < r.log.snapshot().GetIndex() {
 		return // the leader has sent a newer one meanwhile
 	}
-	cut := r.snapshots.taken(s)
+	cut := r.snapshots.taken(s, r.followersAt())
 	if first, err := r.log.FirstIndex(); err != nil || cut < first {
 		return
 	}
 	if err := r.log.Compact(cut); err != nil && !errors.Is(err, raft.ErrCompacted) {
 		r.cfg.Logger.Error("log is not cut", "index", cut, "error", err)
+	}
+}
+
+// followersAt returns the last entry of each member that answers this leader, and can go on from the log.
+func (r *Replica) followersAt() (last []uint64) {
+	if !r.leads() {
+		return nil
+	}
+	r.raw.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		has := pr.Match
+		if pr.State == tracker.StateProbe { // after a snapshot, Match is old until the follower has installed it
+			has = pr.Next - 1
+		}
+		if r.links.active(id, r.ticks) && !r.log.lacks(has+1) {
+			last = append(last, has)
+		}
+	})
+	return last
+}
+
+// watchLog tells the compaction policy the rate of calls, and the room on the disk. Call it at each tick.
+func (r *Replica) watchLog() {
+	p := &r.snapshots.policy
+	if r.ticks%(rateTimeouts*r.cfg.ElectionTicks) == 0 {
+		p.sampleRate()
+	}
+	if r.cfg.FreeBytes != nil {
+		p.free = r.cfg.FreeBytes()
 	}
 }
 

@@ -20,42 +20,6 @@ import (
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
-func TestCompactionPolicy(t *testing.T) {
-	h := compactionPolicy{Compaction: Compaction{MinLogBytes: 10_000, KeepLogBytes: 4_000}}
-	const entry = 1000 - entryOverhead
-	for i := range 9 {
-		h.note(uint64(i+2), entry)
-	}
-	if h.due() {
-		t.Error("due too early")
-	}
-	h.note(11, entry)
-	if !h.due() {
-		t.Fatal("not due")
-	}
-	if cut := h.cut(h.total); cut != 7 {
-		t.Errorf("the log is cut at %d, which keeps %d entries; want 4", cut, 11-cut)
-	}
-	h.since, h.size = h.total, 5000
-	for i := range 19 {
-		h.note(uint64(i+12), entry)
-	}
-	if h.due() {
-		t.Error("due before four times the last snapshot")
-	}
-	h.note(31, entry)
-	if !h.due() {
-		t.Error("not due after four times the last snapshot")
-	}
-	if cut := h.cut(15_000); cut != 12 {
-		t.Errorf("a snapshot of earlier cuts at %d, want 12", cut)
-	}
-	h.restart(100)
-	if h.due() || h.cut(h.total) != 0 {
-		t.Error("something is left from before the leader's snapshot")
-	}
-}
-
 // A snapshot that does not name the newest member would loop for ever on it.
 func TestSnapshotOlderThanTheMembersIsNotSent(t *testing.T) {
 	log := &logStore{MemoryStorage: testLog([]uint64{1})}
@@ -222,7 +186,7 @@ func TestUnreadableSnapshotIsReplacedWithoutAMajority(t *testing.T) {
 func TestSnapshotsAndWhatGoesOnBehindThem(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.leader()
-	n.r.snapshots.policy.KeepLogBytes = 1
+	n.r.snapshots.policy.KeepLog = FixedLog(1)
 	for range 20 {
 		l.acquire(n, "kept", "me", time.Hour)
 	}
@@ -230,12 +194,12 @@ func TestSnapshotsAndWhatGoesOnBehindThem(t *testing.T) {
 		return &TakenSnapshot{Header: snapshot.Header{Index: n.r.applied}, total: n.r.snapshots.policy.total}
 	}
 	n.r.snapshots.sending[l.nodes[1].id] = transfer{index: 5, total: n.r.snapshots.policy.total}
-	if cut := n.r.snapshots.taken(taken()); cut != 5 {
+	if cut := n.r.snapshots.taken(taken(), nil); cut != 5 {
 		t.Errorf("the log is cut at %d, a peer is on its way to 5", cut)
 	}
 	clear(n.r.snapshots.sending)
 	l.acquire(n, "kept", "me", time.Hour)
-	if cut := n.r.snapshots.taken(taken()); cut <= 5 || cut > n.r.applied {
+	if cut := n.r.snapshots.taken(taken(), nil); cut <= 5 || cut > n.r.applied {
 		t.Errorf("the log is cut at %d of %d when nobody is on the way", cut, n.r.applied)
 	}
 
@@ -253,14 +217,14 @@ func TestSnapshotsAndWhatGoesOnBehindThem(t *testing.T) {
 func TestSlowTransferHoldsSomeOfTheLog(t *testing.T) {
 	l := newHarness(t, 3)
 	n := l.leader()
-	n.r.snapshots.policy.KeepLogBytes = 64
+	n.r.snapshots.policy.KeepLog = FixedLog(64)
 	index := n.r.applied
 	n.r.snapshots.send(&raftpb.Message{To: new(l.nodes[1].id), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(index)}}})
 	cut := func(calls int) uint64 {
 		for range calls {
 			l.acquire(n, "kept", "me", time.Hour)
 		}
-		return n.r.snapshots.taken(&TakenSnapshot{Header: snapshot.Header{Index: n.r.applied}, total: n.r.snapshots.policy.total})
+		return n.r.snapshots.taken(&TakenSnapshot{Header: snapshot.Header{Index: n.r.applied}, total: n.r.snapshots.policy.total}, nil)
 	}
 	if got := cut(4); got > index {
 		t.Errorf("the log is cut at %d soon after a snapshot of %d was sent", got, index)

@@ -127,9 +127,9 @@ func shapeOf(dice *rand.Rand) simShape {
 	if s.changes && s.size < 5 && dice.IntN(2) == 0 { // so little is done that two members often have the same log
 		s.clients, s.think = 2, 100*time.Millisecond
 	}
-	s.snapshots = replica.Compaction{MinLogBytes: 1<<10 + dice.IntN(16<<10), KeepLogBytes: 1<<10 + dice.IntN(4<<10)}
+	s.snapshots = replica.Compaction{MinLog: replica.FixedLog(1<<10 + dice.IntN(16<<10)), KeepLog: replica.FixedLog(1<<10 + dice.IntN(4<<10))}
 	if dice.IntN(4) == 0 {
-		s.snapshots = replica.Compaction{MinLogBytes: 64 << 20, KeepLogBytes: 64 << 20} // none in so short a time
+		s.snapshots = replica.Compaction{MinLog: replica.FixedLog(64 << 20), KeepLog: replica.FixedLog(64 << 20)} // none in so short a time
 	}
 	s.limits = replica.Limits{
 		MinTTL: 20 * time.Millisecond, MaxTTL: 24 * time.Hour, DefaultTTL: 30 * time.Second, DefaultWait: time.Minute, MaxWait: 24 * time.Hour,

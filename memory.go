@@ -1,4 +1,4 @@
-package embed
+package raftlock
 
 // minMemory is a little more than an idle member takes.
 const minMemory = 64 << 20
@@ -9,18 +9,18 @@ func (c *Config) fitMemory() {
 		return
 	}
 	// The log in memory grows to four times the table before a snapshot is due.
-	derive(&c.Limits.Bytes, c.Memory/8, 2<<30)
+	setDefault(&c.Limits.Bytes, c.shareOfMemory(8, 2<<30))
 	// All waiters fit into one member's room for open calls. That leaves room to take free locks.
-	derive(&c.Limits.Waiters, c.Memory/(128<<10), 1_000_000)
-	derive(&c.Limits.Pending, c.Memory/(64<<10), 65_536)
-	derive(&c.Snapshots.MinLogBytes, c.Memory/16, 64<<20)
-	derive(&c.Snapshots.KeepLogBytes, c.Memory/32, 64<<20)
+	setDefault(&c.Limits.Waiters, int(c.shareOfMemory(128<<10, 1_000_000)))
+	setDefault(&c.Limits.Pending, int(c.shareOfMemory(64<<10, 65_536)))
 }
 
-func derive[T int | int64](limit *T, share, most int64) {
-	if *limit == 0 {
-		*limit = T(min(share, most))
+// shareOfMemory returns one of so many parts of Memory, but no more than most.
+func (c *Config) shareOfMemory(parts, most int64) int64 {
+	if c.Memory == 0 {
+		return most
 	}
+	return min(c.Memory/parts, most)
 }
 
 func (c *Config) validateMemory(fault func(field, format string, args ...any)) {

@@ -19,8 +19,10 @@ const (
 	delaySamples = 9
 	// From busyDelay on, a member warns. See "A busy host" in docs/guides/operations.md.
 	busyDelay = 200 * time.Millisecond
-	// Below lowDisk, a member warns. That is room for the log between two snapshots, four times over.
-	lowDisk = 256 << 20
+	// A member warns if less than lowDisk is free, and less than one of lowDiskShares of the volume.
+	// So a volume of 64 MiB is quiet with the three segments of a small table.
+	lowDisk       = 256 << 20
+	lowDiskShares = 5
 	// warnAgain is how often the log repeats a shortage.
 	warnAgain = 5 * time.Minute
 )
@@ -29,6 +31,7 @@ const (
 type resources struct {
 	log  *slog.Logger
 	disk diskGauge // measures the free bytes
+	low  int64     // with fewer free bytes, the member warns
 
 	delay, free atomic.Int64 // as in metrics.Member
 
@@ -40,9 +43,16 @@ type resources struct {
 func newResources(cfg *Config) *resources {
 	r := &resources{log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("member", cfg.Name)}
 	r.disk.measure = func() int64 { return walstore.FreeBytes(cfg.DataDir) }
-	r.disk.bytes = r.disk.measure()
+	r.disk.bytes, r.low = r.disk.measure(), lowDiskOf(walstore.VolumeBytes(cfg.DataDir))
 	r.free.Store(r.disk.bytes)
 	return r
+}
+
+func lowDiskOf(volume int64) int64 {
+	if volume < 0 {
+		return lowDisk
+	}
+	return min(lowDisk, volume/lowDiskShares)
 }
 
 // watch takes samples until done is closed.
@@ -96,8 +106,9 @@ func (r *resources) busyWarning() string {
 
 func (r *resources) diskWarning() string {
 	free := r.free.Load()
-	if free < 0 || free >= lowDisk {
+	if free < 0 || free >= r.low {
 		return ""
 	}
-	return fmt.Sprintf("the disk is almost full: %d MiB are free; make room, or this member will end", free>>20)
+	return fmt.Sprintf("the disk is almost full: %d MiB are free; make room, or this member will end; "+
+		"to bound its lock table and log, set or lower Memory (--memory, RAFTLOCK_MEMORY)", free>>20)
 }

@@ -39,6 +39,19 @@ func TestShortagesAreReportedWhileTheyLast(t *testing.T) {
 	}
 }
 
+func TestDiskWarningFitsTheVolumeAndNamesTheSetting(t *testing.T) {
+	for _, c := range []struct {
+		volume, free int64 // MiB
+		warns        bool
+	}{{64, 15, false}, {64, 12, true}, {10_000, 256, false}, {10_000, 255, true}, {-1, 255, true}} {
+		r := &resources{low: lowDiskOf(c.volume << 20)}
+		r.free.Store(c.free << 20)
+		if got := r.diskWarning(); (got != "") != c.warns || c.warns && !strings.Contains(got, "RAFTLOCK_MEMORY") {
+			t.Errorf("%d of %d MiB are free: the warning is %q", c.free, c.volume, got)
+		}
+	}
+}
+
 func TestFullDiskMakesASnapshotDue(t *testing.T) {
 	t.Parallel()
 	m, err := Start(t.Context(), Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, Snapshots: raftlock.Snapshots{MinLogBytes: 1 << 30}})

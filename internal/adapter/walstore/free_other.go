@@ -2,5 +2,4 @@
 
 package walstore
 
-// FreeBytes returns -1: the free space is unknown on this system.
-func FreeBytes(string) int64 { return -1 }
+func space(string) (free, size int64) { return -1, -1 }

@@ -2,12 +2,11 @@ package walstore
 
 import "golang.org/x/sys/windows"
 
-// FreeBytes is how much this process may still write to the file system of dir; -1 if that is unknown.
-func FreeBytes(dir string) int64 {
-	var free uint64
+func space(dir string) (free, size int64) {
+	var available, total uint64
 	path, err := windows.UTF16PtrFromString(dir)
-	if err != nil || windows.GetDiskFreeSpaceEx(path, &free, nil, nil) != nil {
-		return -1
+	if err != nil || windows.GetDiskFreeSpaceEx(path, &available, &total, nil) != nil {
+		return -1, -1
 	}
-	return int64(free)
+	return int64(available), int64(total)
 }

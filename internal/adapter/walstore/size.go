@@ -17,3 +17,15 @@ func LogBytes(dir string) (bytes int64) {
 	}
 	return bytes
 }
+
+// FreeBytes is how much this process may still write to the file system of dir; -1 if that is unknown.
+func FreeBytes(dir string) int64 {
+	free, _ := space(dir)
+	return free
+}
+
+// VolumeBytes is the size of the file system of dir; -1 if that is unknown.
+func VolumeBytes(dir string) int64 {
+	_, size := space(dir)
+	return size
+}

@@ -27,7 +27,7 @@ type fixed struct {
 func prepareFixed(a *assembly) error { return cmp.Or(a.cfg.validate(), a.cfg.checkFormerInstance()) }
 
 func openFixed(a *assembly) (core, error) {
-	storage, err := walstore.Open(walstore.Config{Dir: a.cfg.DataDir, Logger: a.cfg.Logger})
+	storage, err := walstore.Open(a.storeConfig())
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}

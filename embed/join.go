@@ -41,7 +41,7 @@ func openJoined(a *assembly) (core, error) {
 	if err := cfg.checkOwnCertificate(a.certs); err != nil {
 		return nil, err
 	}
-	disk, err := walstore.OpenInstanceDir(walstore.Config{Dir: cfg.DataDir, Logger: cfg.Logger})
+	disk, err := walstore.OpenInstanceDir(a.storeConfig())
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}

@@ -44,6 +44,7 @@ type Member struct {
 	watching sync.WaitGroup // the goroutines that watch certs and host
 	outlet   *outlet        // nil when nobody is served outside of the process
 
+	running atomic.Bool // from the end of Open to the call of Close
 	closing sync.Once
 	closed  chan struct{} // closed when close has ended
 	err     error         // of close; set before closed is closed
@@ -168,6 +169,7 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 // and releases no lock: release first what you hold.
 func (m *Member) Close() error {
 	m.closing.Do(func() {
+		m.running.Store(false)
 		m.core.Leave()
 		go func() {
 			defer close(m.closed)

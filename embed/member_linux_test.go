@@ -23,6 +23,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/testutil/testfiles"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
@@ -300,6 +301,41 @@ func TestLongMemberOutlivesADiskThatWasFull(t *testing.T) {
 	if info := lockInfo(t, m, "kept"); info.Version != kept {
 		t.Errorf("the lock is now %+v", info)
 	}
+}
+
+// useUpDescriptors writes until the member waits for a descriptor. The last call's outcome comes later.
+func useUpDescriptors(t *testing.T) (m *embed.Member, relieve func(), outcome <-chan error) {
+	walstore.UseSegmentSize(64 << 10)
+	t.Cleanup(func() { walstore.UseSegmentSize(testsize.Segment()) })
+	log, ended := &logBook{}, make(chan error, 1)
+	m = openMember(t, aloneConfig(t.TempDir(), log))
+	awaitReady(t, "n1", m)
+	relieve = testfiles.Exhaust(t)
+	waits := func() bool { return log.says("no file descriptor is free", "ulimit -n") }
+	go func() {
+		var err error
+		for metadata := client.WithMetadata(map[string]string{"k": strings.Repeat("v", 256)}); err == nil && !waits(); {
+			err = client.Do(t.Context(), m.Client(), "job", func(context.Context, int64) error { return nil }, metadata)
+		}
+		ended <- err
+	}()
+	eventually(t, "the member waits", func() bool { return waits() || isClosed(m.Done()) })
+	return m, relieve, ended
+}
+
+func TestMemberOutlastsALackOfDescriptors(t *testing.T) {
+	m, relieve, outcome := useUpDescriptors(t)
+	relieve()
+	if err := <-outcome; err != nil {
+		t.Fatal(err, m.Err())
+	}
+	acquire(t, m, "afterwards", "me")
+}
+
+func TestCloseDoesNotWaitForDescriptors(t *testing.T) {
+	m, _, _ := useUpDescriptors(t)
+	_ = m.Close() // it may name the lack
+	eventually(t, "the member ends", func() bool { return isClosed(m.Done()) })
 }
 
 // The settings ask for more log than the volume has room for.

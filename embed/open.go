@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
@@ -17,6 +18,9 @@ import (
 // helloBytes is what a connection to the peer port may send before its hello is accepted.
 // A TLS handshake and a hello take a few kilobytes.
 const helloBytes = 128 << 10
+
+// descriptorPause is how often the disk tries again while no file descriptor is free.
+const descriptorPause = 50 * time.Millisecond
 
 // mode is how one kind of core is made.
 type mode struct {
@@ -94,6 +98,17 @@ func (a *assembly) closeListeners() {
 	}
 }
 
+// storeConfig lets the disk wait for file descriptors while the member runs. Open and Close do not wait.
+func (a *assembly) storeConfig() walstore.Config {
+	m := a.Member
+	return walstore.Config{Dir: a.cfg.DataDir, Logger: a.cfg.Logger, Pause: func() bool {
+		if m.running.Load() {
+			<-time.After(descriptorPause)
+		}
+		return m.running.Load()
+	}}
+}
+
 // nodeConfig opens the peer port, and returns the configuration of a node without its storage.
 // The caller must open its core next: that owns the transport and the disk, also if it fails.
 func (a *assembly) nodeConfig(maxAccepted int) (_ raftlock.Config, _ *peerwire.Transport, err error) {
@@ -124,6 +139,7 @@ func (a *assembly) nodeConfig(maxAccepted int) (_ raftlock.Config, _ *peerwire.T
 // serve completes a member whose core runs.
 func (a *assembly) serve() {
 	m, cfg := a.Member, a.cfg
+	m.running.Store(true)
 	served := lockservice.Config{
 		Backend: m.core.Backend(), Cluster: m.core.ClusterID, Leader: m.core.Leader, Voters: a.voters,
 		Problem: a.problem, Gate: cfg.gate(), Shared: a.shared, Logger: cfg.Logger,

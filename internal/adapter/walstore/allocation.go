@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/storage/wal"
@@ -21,16 +22,16 @@ func (s *Store) prepareWrite() error {
 		return err
 	}
 	if s.allocationFailed.Load() && s.hasRoomForSegment() {
-		return s.reopenWAL()
+		return s.reopenWAL(s.newest())
 	}
 	return nil
 }
 
-// isSegmentNotCreated reports whether Save has failed because the next segment's file could not
-// be created. etcd's code does not log that. All records are durable by then.
-func isSegmentNotCreated(err error) bool {
+// isSegmentNotOpened reports whether Save has failed because the next segment's file could not be
+// created, or for lack of a descriptor. etcd's code does not log that. All records are durable by then.
+func isSegmentNotOpened(err error) bool {
 	failed, ok := errors.AsType[*fs.PathError](err)
-	return ok && failed.Op == "open" && filepath.Ext(failed.Path) == tmpSuffix
+	return ok && failed.Op == "open" && (filepath.Ext(failed.Path) == tmpSuffix || lacksDescriptors(err))
 }
 
 // hasRoomForSegment allocates a segment as a test, because the free space says nothing about
@@ -50,13 +51,33 @@ func (s *Store) hasRoomForSegment() bool {
 	return errors.Join(fileutil.Preallocate(file, wal.SegmentSizeBytes, true), file.Close(), os.Remove(path)) == nil
 }
 
-func (s *Store) reopenWAL() error {
+// reopenWAL opens the log again at a snapshot. It waits while descriptors are lacking.
+func (s *Store) reopenWAL(base mark) error {
+	if err := s.fds.retry(func() error { return s.tryReopenWAL(base) }); err != nil {
+		return err
+	}
+	s.log.Info("wal: the log can begin its next segment again")
+	return nil
+}
+
+// walDescriptors is how many descriptors the log needs besides those of its segments.
+const walDescriptors = 3
+
+func (s *Store) tryReopenWAL(base mark) error {
 	if err := s.closeWAL(); err != nil {
 		return err
 	}
-	if _, err := s.readWAL(s.newest()); err != nil {
+	segments, err := listSegments(s.walDir())
+	if err != nil {
 		return err
 	}
-	s.log.Info("wal: the disk has room for the next segment again")
-	return nil
+	// etcd's code leaves files open if it lacks its last descriptor, so it must not try in vain.
+	if err := errors.Join(s.removeAllocated(), probeDescriptors(s.dir, len(segments)+walDescriptors)); err != nil {
+		return err
+	}
+	_, err = s.readWAL(base)
+	if s.wal == nil && lacksDescriptors(err) {
+		runtime.GC() // the host was faster than the probe; only finalizers unlock those files
+	}
+	return err
 }

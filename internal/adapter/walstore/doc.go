@@ -132,8 +132,10 @@
 // It tries again before each write, and fails only if there is still no room when the present
 // segment is full.
 //
+// A lack of file descriptors is not final once the log is open: the call waits, as for a disk
+// that hangs, for as long as Config.Pause says. If a write or sync has failed too, it does not wait.
 // If the process runs out of descriptors while etcd's code opens or makes the log, that
-// code can leave its files and its goroutine behind. The log may then give
+// code can leave its files and its goroutine behind. Load may then give
 // raftlock.ErrLocked until the garbage collector has run.
 // If that code cannot allocate or sync the first segment, it leaves a deleted file open,
 // also until the garbage collector has run. If it cannot sync the name of a new log,

@@ -22,15 +22,16 @@ const (
 type InstanceDir struct {
 	cfg Config
 	own *Store // only holds the lock of the subdirectory
+	fds descriptors
 }
 
 // OpenInstanceDir locks a directory against other instances.
 func OpenInstanceDir(cfg Config) (*InstanceDir, error) {
-	own, err := openDir(Config{Dir: filepath.Join(cfg.Dir, instanceName)})
+	own, err := openDir(Config{Dir: filepath.Join(cfg.Dir, instanceName), Logger: cfg.Logger, Pause: cfg.Pause})
 	if err != nil {
 		return nil, err
 	}
-	return &InstanceDir{cfg, own}, nil
+	return &InstanceDir{cfg, own, own.fds}, nil
 }
 
 // HasInstance reports whether an instance has stored its state in a directory.
@@ -64,7 +65,7 @@ func (d *InstanceDir) Save(state []byte) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(filepath.Join(d.own.dir, instanceStateName), file, d.own.trace)
+	return d.own.replaceFile(filepath.Join(d.own.dir, instanceStateName), file)
 }
 
 // Member returns the name of the stored member. It does not take a damaged directory for an empty one.
@@ -80,17 +81,27 @@ func (d *InstanceDir) Member() (string, error) {
 	return "", errors.Join(err, s.Close())
 }
 
-// Open opens the member's storage.
-func (d *InstanceDir) Open() (raftlock.Storage, error) { return Open(d.cfg) }
+// startDescriptors is more than a store needs to begin a log.
+const startDescriptors = 8
+
+// Open opens the member's storage. It first waits for descriptors, because Load and Join cannot.
+func (d *InstanceDir) Open() (raftlock.Storage, error) {
+	if err := d.fds.retry(func() error { return probeDescriptors(d.cfg.Dir, startDescriptors) }); err != nil {
+		return nil, err
+	}
+	return Open(d.cfg)
+}
 
 // Erase removes the member's files, and no others. The identity goes first: if the process dies
 // then, no member starts on the rest.
 func (d *InstanceDir) Erase() error {
-	s, err := openDir(d.cfg)
-	if err != nil {
-		return err
-	}
-	return errors.Join(s.erase(), s.Close())
+	return d.fds.retry(func() error {
+		s, err := openDir(d.cfg)
+		if err != nil {
+			return err
+		}
+		return errors.Join(s.erase(), s.Close())
+	})
 }
 
 func (s *Store) erase() error {

@@ -109,13 +109,13 @@ func (s *Store) installSnapshot(m mark, hard *raftpb.HardState) error {
 	if err := s.do("name snapshot", func() error { return s.wal.SaveSnapshot(m.record()) }); err != nil {
 		return err
 	}
-	if err := s.do("save state", func() error { return s.wal.Save(after.hard(), nil) }); err != nil {
+	s.ledger = after
+	if err := s.do("save state", func() error { return s.write(after.hard(), nil, m) }); err != nil {
 		return err
 	}
 	if err := s.do("sync state", s.wal.Sync); err != nil {
 		return err
 	}
-	s.ledger = after
 	if !has {
 		s.kept = nil
 	}
@@ -138,7 +138,11 @@ func (s *Store) newest() mark { return s.kept[len(s.kept)-1] }
 // keep makes a snapshot, whose record is the last one of the log, the newest one
 // and lets go of what is not needed any more.
 func (s *Store) keep(m mark) error {
-	segments, err := listSegments(s.walDir())
+	var segments []segment
+	err := s.fds.retry(func() (err error) {
+		segments, err = listSegments(s.walDir())
+		return err
+	})
 	if err != nil {
 		return err
 	}
@@ -190,7 +194,7 @@ func (s *Store) removeReleased(most int) error {
 		} else if err != nil {
 			return err
 		}
-		if err := s.syncDir(s.walDir()); err != nil {
+		if err := s.fds.retry(func() error { return s.syncDir(s.walDir()) }); err != nil {
 			return err
 		}
 		s.released = s.released[1:]
@@ -202,7 +206,9 @@ func (s *Store) removeReleased(most int) error {
 // Those above it may yet be named.
 func (s *Store) removeSnapshots() error {
 	newest := s.newest().index
-	return s.removeFiles(func(m mark) bool { return m.index > newest || s.keeps(m) })
+	stays := func(m mark) bool { return m.index > newest || s.keeps(m) }
+	// A repeat does not sync what the first try has removed. If such a file comes back, Load removes it.
+	return s.fds.retry(func() error { return s.removeFiles(stays) })
 }
 
 // removeUnnamed removes, at the start, what is not a snapshot of this log; but

@@ -53,6 +53,9 @@ type Config struct {
 	// Logger gets what the log reports, such as slow disks, new segments and
 	// repairs; nil = silent.
 	Logger *slog.Logger
+	// Pause is called while the process has no file descriptor for a step. It waits for a moment, and
+	// reports whether to try again. If it does not, or is nil, the call fails.
+	Pause func() bool
 }
 
 // Store is a raftlock.Storage in a directory. That says which calls may run
@@ -64,6 +67,7 @@ type Store struct {
 	log  *slog.Logger
 	zap  *zap.Logger
 	lock dirLock
+	fds  descriptors
 
 	identity *raftlock.Identity // as on disk; nil when there is none
 	wal      *wal.WAL           // nil until there is a log
@@ -128,6 +132,7 @@ func openDir(cfg Config) (*Store, error) {
 		dir:   cfg.Dir,
 		log:   cfg.Logger,
 		lock:  lock,
+		fds:   descriptors{cfg.Pause, cfg.Logger},
 		check: checkSnapshot,
 		trace: func(string) {},
 	}
@@ -244,13 +249,17 @@ func (s *Store) writeIdentity(id raftlock.Identity) error {
 	if err := s.checkOwner(); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
-	if err := replaceFile(s.identityPath(), file, s.trace); err != nil {
+	if err := s.replaceFile(s.identityPath(), file); err != nil {
 		return fmt.Errorf("save identity: %w", err)
 	}
 	s.mu.Lock() // CreateSnapshot may read it meanwhile
 	defer s.mu.Unlock()
 	s.identity = cloneIdentity(id)
 	return nil
+}
+
+func (s *Store) replaceFile(path string, data []byte) error {
+	return s.fds.retry(func() error { return replaceFile(path, data, s.trace) })
 }
 
 // checkOwner returns an error if the path no longer leads to this store's directory. A volume may
@@ -321,10 +330,17 @@ func (s *Store) save(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 	if err := s.ledger.state(hard.GetTerm(), hard.GetVote(), hard.GetCommit()); err != nil {
 		return err
 	}
-	if err := s.wal.Save(hard, entries); err != nil {
-		if isSegmentNotCreated(err) && s.hasRoomForSegment() {
-			return s.reopenWAL()
-		}
+	return s.write(hard, entries, s.newest())
+}
+
+// write gives etcd's code what the ledger has already. base is the snapshot that the log then stands on.
+func (s *Store) write(hard *raftpb.HardState, entries []*raftpb.Entry, base mark) error {
+	err := s.wal.Save(hard, entries)
+	if isSegmentNotOpened(err) && (lacksDescriptors(err) || s.hasRoomForSegment()) {
+		s.wal.SetUnsafeNoFsync() // all is synced, and the last file may be closed already
+		return s.reopenWAL(base)
+	}
+	if err != nil {
 		return fmt.Errorf("save to the log in %s: %w", s.walDir(), err) // a failed fsync names no file
 	}
 	return nil

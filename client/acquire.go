@@ -107,7 +107,7 @@ const (
 
 // setbackOf judges the failure of a call that was made at asked. The first case that fits counts.
 func (a *acquisition) setbackOf(ctx context.Context, err error, asked time.Time) setback {
-	if ctx.Err() != nil && wasShed(err) {
+	if endedUnsent(ctx, err) { // first, because an overload has thousands of these
 		return refused
 	}
 	left, limited := a.clock.Left(ctx)

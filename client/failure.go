@@ -85,8 +85,11 @@ func waitIsOver(err error) bool {
 	return errors.Is(err, ErrTimeout) && outcomeOf(err) == failure.OutcomeNotAcquired
 }
 
-// wasShed reports whether a call has got no place because of an overload.
-func wasShed(err error) bool { return detailsOf(err)[failure.DetailOverload] != "" }
+// endedUnsent reports whether the deadline of ctx has ended a call that has changed nothing.
+func endedUnsent(ctx context.Context, err error) bool {
+	e, ok := errors.AsType[*ClientError](err)
+	return ok && e.Code == pb.ErrorCode_TIMEOUT && failure.OutcomeIn(e.Details) == failure.OutcomeNotProposed && wasEndedBy(ctx, err)
+}
 
 // isPaused reports whether a recovered cluster has refused a call. An earlier attempt may have
 // had an unknown outcome, but no wait survives a recovery.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -29,7 +30,7 @@ func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, 
 	if !ok || !opts.InTime || ctx.Err() != nil {
 		return c.Acquire(opts.In(ctx), copyOf(want))
 	}
-	read := &holderRead{client: c, want: want, clock: own, due: own.Now().Add(left - min(left/2, readAhead))}
+	read := &holderRead{client: c, want: want, clock: own, wait: left}
 	opts.OnAdmitted = read.plan
 	read.ctx = opts.In(ctx)
 	res, err := c.Acquire(read.ctx, copyOf(want))
@@ -43,10 +44,11 @@ type holderRead struct {
 	client RaftLockClient
 	want   *AcquireRequest
 	clock  clock.Clock
-	due    time.Time
+	wait   time.Duration // from the start of the call until its deadline
 
 	mu     sync.Mutex
 	stage  readStage
+	load   callctx.Load
 	timer  clock.Timer
 	stop   context.CancelFunc
 	holder chan string
@@ -61,19 +63,24 @@ const (
 	readOver
 )
 
-func (r *holderRead) plan() {
+// plan leaves the read enough time, but lets the cluster's own answer come first if it can.
+func (r *holderRead) plan(load callctx.Load) {
+	ownAnswer := r.wait - retry.WaitWithin(r.wait) // so long before the deadline
+	ahead := min(r.wait/2, readAhead, max(ownAnswer/2, cmp.Or(load.AnswerTime(), readAhead)))
+	left, _ := r.clock.Left(r.ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stage == readIdle {
-		r.stage, r.timer = readPlanned, r.clock.AfterFunc(r.due.Sub(r.clock.Now()), r.run)
+		r.stage, r.load = readPlanned, load
+		r.timer = r.clock.AfterFunc(left-ahead, r.run)
 	}
 }
 
 func (r *holderRead) run() {
-	opts := callctx.OptionsOf(r.ctx)
-	if host := opts.Report.Host(); host == nil || r.ctx.Err() != nil || host.IsOverloaded() {
+	if r.ctx.Err() != nil || r.load.IsOverloaded() {
 		return
 	}
+	opts := callctx.OptionsOf(r.ctx)
 	opts.Shared = true
 	ctx, stop := context.WithCancel(opts.In(r.ctx))
 	defer stop()

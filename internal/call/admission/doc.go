@@ -12,5 +12,5 @@
 // the cluster has done their work, and their withdrawals add to the load. At a gate, the excess
 // waits where giving up costs nothing.
 //
-// Only acquires pass a gate. Renewals, releases and withdrawals reduce the load, or keep a lock.
+// Only acquires wait at a gate. Renewals, releases and withdrawals keep a lock, or free one.
 package admission

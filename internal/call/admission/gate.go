@@ -16,8 +16,12 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// shedCounts is how long the cluster counts as overloaded after a call was shed.
-const shedCounts = time.Second
+const (
+	// shedCounts is how long the cluster counts as overloaded after a call was shed.
+	shedCounts = time.Second
+	// withdrawalCounts is how long a withdrawal keeps a place at most. It may be repeated for a day.
+	withdrawalCounts = time.Second
+)
 
 // Gate gives places to acquires. Its methods may be called concurrently. It has no goroutine.
 type Gate struct {
@@ -153,19 +157,52 @@ func (g *Gate) giveUp(p *Place) (overloaded bool) {
 	return overloaded
 }
 
-// IsOverloaded reports whether callers wait here, or one was shed lately.
-func (g *Gate) IsOverloaded() bool {
-	now := g.clock.Now()
+// Pass returns a place that is free already, for a call that needs none.
+func (g *Gate) Pass() *Place {
+	p := &Place{gate: g}
+	p.freed.Store(true)
+	return p
+}
+
+// Withdrawing takes a place for a withdrawal, also if none is free. So callers who give up cannot
+// make work faster than the cluster does it. The place is free after done, or after withdrawalCounts.
+func (g *Gate) Withdrawing() (done func()) {
+	p := &Place{gate: g}
+	g.mu.Lock()
+	g.take(p)
+	g.mu.Unlock()
+	stuck := g.clock.AfterFunc(withdrawalCounts, p.Skip)
+	return func() {
+		stuck.Stop()
+		p.Skip()
+	}
+}
+
+// IsOverloaded is for a call that is overdue. It reports whether callers wait at the gate, one was
+// shed lately, or this call and several others still have no first answer.
+func (p *Place) IsOverloaded() bool {
+	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts))
+	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && g.mu.taken > minLimit
+}
+
+// AnswerTime is how long a first answer should take at most; 0 before the first one.
+func (p *Place) AnswerTime() time.Duration {
+	g := p.gate
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.mu.limit.base == 0 {
+		return 0
+	}
+	return g.mu.limit.target(0)
 }
 
 // Queued frees the place of a call that waits in its lock's queue.
 func (p *Place) Queued() { p.free((*Gate).answered) }
 
-// Skip frees the place of a call of which nobody tells whether it waits in its lock's queue.
-func (p *Place) Skip() { p.free(func(*Gate, *Place, time.Time) bool { return true }) }
+// Skip frees a place whose call tells nothing about the cluster's speed.
+func (p *Place) Skip() { p.free(func(*Gate, sample, time.Time) {}) }
 
 // Leave frees the place of a call that has ended with f, which is nil for a grant.
 func (p *Place) Leave(ctx context.Context, f *failure.Failure) {
@@ -183,50 +220,33 @@ func (p *Place) Leave(ctx context.Context, f *failure.Failure) {
 	}
 }
 
-// free tells the gate how the call has fared. note runs under the gate's mutex. It returns false
-// if it frees the place itself.
-func (p *Place) free(note func(*Gate, *Place, time.Time) bool) {
+// free tells the gate how the call has fared. note runs under the gate's mutex.
+func (p *Place) free(note func(*Gate, sample, time.Time)) {
 	if p == nil || p.freed.Swap(true) {
 		return
 	}
 	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if note(g, p, now) {
-		g.mu.taken--
-	}
+	note(g, sample{now.Sub(p.since), p.deadline, p.calls}, now)
+	g.mu.taken--
 	g.admit(now)
 }
 
-func (p *Place) sample(now time.Time) sample { return sample{now.Sub(p.since), p.deadline, p.calls} }
-
-func (g *Gate) answered(p *Place, now time.Time) bool {
+func (g *Gate) answered(s sample, now time.Time) {
 	g.mu.answered = now
-	g.mu.limit.answered(p.sample(now), g.mu.waiting.len() > 0)
-	return true
+	g.mu.limit.answered(s, g.mu.waiting.len() > 0)
 }
 
 // refusedByTable leaves the limit alone: a refusal may need no commit, so its time says little.
-func (g *Gate) refusedByTable(_ *Place, now time.Time) bool {
-	g.mu.answered = now
-	return true
+func (g *Gate) refusedByTable(_ sample, now time.Time) { g.mu.answered = now }
+
+func (g *Gate) shedByMember(s sample, now time.Time) {
+	g.mu.answered, g.mu.shed = now, now
+	g.missed(s, now)
 }
 
-func (g *Gate) shedByMember(p *Place, now time.Time) bool {
-	g.mu.answered, g.mu.shed, g.mu.waiting.newestFirst = now, now, true
-	g.mu.limit.missed(p.sample(now))
-	return true
-}
-
-// missed keeps a place that others want until its answer is due, because the cluster still works on
-// the call. Otherwise callers with very short deadlines would pass without any bound.
-func (g *Gate) missed(p *Place, now time.Time) bool {
+func (g *Gate) missed(sample, time.Time) {
 	g.mu.waiting.newestFirst = true
-	g.mu.limit.missed(p.sample(now))
-	early := g.mu.limit.target(0) - now.Sub(p.since)
-	if early <= 0 || g.mu.waiting.len() == 0 {
-		return true
-	}
-	g.clock.AfterFunc(early, (&Place{gate: g}).Skip)
-	return false
+	g.mu.limit.missed()
 }

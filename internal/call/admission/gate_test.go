@@ -48,12 +48,16 @@ func (c *cluster) acquire(ctx context.Context) *failure.Failure {
 	wait := max(0, time.Until(c.busy)) + c.cost
 	c.busy = time.Now().Add(wait)
 	c.mu.Unlock()
+	answered := time.Now().Add(wait + c.roundTrip)
 	if (clock.Clock{}).Sleep(ctx, wait+c.roundTrip) {
 		c.granted.Add(1)
 	} else {
 		f = failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)
 	}
 	place.Leave(ctx, f)
+	if f != nil {
+		time.AfterFunc(time.Until(answered)+c.roundTrip, c.gate.Withdrawing())
+	}
 	return f
 }
 
@@ -153,7 +157,7 @@ func TestCallersWhoCannotBeServedInTimeAreBounded(t *testing.T) {
 		c.load(200, deadline(2*time.Millisecond), 200*time.Millisecond)
 		before := c.sent.Load()
 		c.load(200, deadline(2*time.Millisecond), 200*time.Millisecond)
-		if sent := c.sent.Load() - before; sent > 20*minLimit {
+		if sent := c.sent.Load() - before; sent > 30*minLimit {
 			t.Errorf("%d calls were sent in vain", sent)
 		}
 	})

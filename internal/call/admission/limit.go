@@ -5,8 +5,11 @@ import "time"
 const (
 	// A limit begins with what a small cluster answers within slack, and returns to that after an overload.
 	firstLimit = 256
-	minLimit   = 32
-	maxLimit   = 16_384
+	// Slow answers lower a limit only to lowLimit: they may be slow for other reasons, and are still of use.
+	lowLimit = 64
+	// Callers who miss their answers lower it further, because there may be hundreds of such clients.
+	minLimit = 4
+	maxLimit = 16_384
 
 	// slack is how long calls may wait behind each other, besides one more round trip.
 	slack = 25 * time.Millisecond
@@ -20,7 +23,7 @@ const (
 type limit struct {
 	size float64
 	// base is how long an answer takes without load; 0 before the first one. If it is too short,
-	// the limit shrinks to minLimit, where each answer corrects it.
+	// the limit shrinks to lowLimit, where each answer corrects it.
 	base time.Duration
 }
 
@@ -42,22 +45,19 @@ func (l *limit) target(deadline time.Duration) time.Duration {
 	return l.base + spare
 }
 
-// room is how many calls the cluster would have answered within the target.
-func (l *limit) room(s sample) float64 {
-	return float64(s.calls) * min(float64(l.target(s.deadline))/float64(max(s.took, 1)), maxGrowth)
-}
-
 // answered takes an answer in. wanted says that callers wait for a place.
 func (l *limit) answered(s sample, wanted bool) {
 	switch {
 	case l.base == 0:
 		l.base = max(s.took, 1)
-	case s.calls <= minLimit || s.took < l.base:
+	case s.calls <= lowLimit || s.took < l.base:
 		l.base += (min(s.took, l.target(0)) - l.base) / 8 // one election must not count for long
 	}
-	switch room := l.room(s); {
-	case s.took > l.target(s.deadline):
-		l.moveTo(min(room, l.size))
+	target := l.target(s.deadline)
+	room := float64(s.calls) * min(float64(target)/float64(max(s.took, 1)), maxGrowth)
+	switch {
+	case s.took > target:
+		l.moveTo(min(max(room, lowLimit), l.size))
 	case wanted:
 		l.moveTo(max(room, l.size))
 	default:
@@ -65,10 +65,11 @@ func (l *limit) answered(s sample, wanted bool) {
 	}
 }
 
-// missed takes in a call whose caller did not get its answer in time.
-func (l *limit) missed(s sample) { l.moveTo(min(l.room(s), float64(s.calls)/2, l.size)) }
+// missed takes in a call whose caller did not get its answer in time. The step is large: each of
+// many small clients has only few calls to learn from.
+func (l *limit) missed() { l.size = max(l.size*7/8, minLimit) }
 
 // moveTo goes a part of the way, because one call says little.
 func (l *limit) moveTo(size float64) {
-	l.size = min(max(l.size+(size-l.size)/16, minLimit), maxLimit)
+	l.size = min(l.size+(size-l.size)/16, maxLimit)
 }

@@ -31,7 +31,7 @@ type Options struct {
 	EndOnClose bool
 
 	// OnAdmitted hears that an Acquire has passed the gate, or needs no place there. It must not block.
-	OnAdmitted func()
+	OnAdmitted func(Load)
 	// OnTimeout hears of each endpoint at which an attempt of a Renew has timed out. It must not block.
 	OnTimeout func(Endpoint)
 	// Only sends a Renew to that endpoint alone.
@@ -72,9 +72,9 @@ func NeedsPlace(ctx context.Context, attempt int32) bool {
 }
 
 // TellAdmitted calls OnAdmitted, if ctx has it.
-func TellAdmitted(ctx context.Context) {
+func TellAdmitted(ctx context.Context, place Load) {
 	if o, ok := ctx.Value(optionsKey{}).(*Options); ok && o.OnAdmitted != nil {
-		o.OnAdmitted()
+		o.OnAdmitted(place)
 	}
 }
 
@@ -87,7 +87,12 @@ type Host interface {
 	Logger() *slog.Logger      // may return nil
 	DefaultTTL() time.Duration // 0 if it is not known
 	CountLostLock()
-	IsOverloaded() bool // see admission.Gate
+}
+
+// Load is what the admission.Place of a call knows of the cluster.
+type Load interface {
+	IsOverloaded() bool
+	AnswerTime() time.Duration
 }
 
 // Report is what a client tells about a call. A wrapper may leave a call running, so its methods

@@ -20,17 +20,20 @@ type API[E, V error] struct {
 	Closed, Unknown error // ErrClientClosed and ErrOutcomeUnknown
 	Overloaded      error // ErrOverloaded
 
-	shedOnce sync.Once
-	shed     E
+	shedOnce    sync.Once
+	shed, stuck E // the errors of shedAtDeadline and stuckAtDeadline
 }
 
 // Of returns the error of a failed operation. It is the same for all kinds of clients.
 func (a *API[E, V]) Of(op string, f *Failure) E {
-	if f == Shed {
-		a.shedOnce.Do(func() { a.shed = a.newError(op, f) })
+	if f != shedAtDeadline && f != stuckAtDeadline {
+		return a.newError(op, f)
+	}
+	a.shedOnce.Do(func() { a.shed, a.stuck = a.newError(op, shedAtDeadline), a.newError(op, stuckAtDeadline) })
+	if f == shedAtDeadline {
 		return a.shed
 	}
-	return a.newError(op, f)
+	return a.stuck
 }
 
 func (a *API[E, V]) newError(op string, f *Failure) E {

@@ -160,24 +160,31 @@ func EndedBy(err error, outcome Outcome) *Failure {
 // DetailOverload is the key of the detail that marks an acquire which a gate has shed.
 const DetailOverload = "overload"
 
-// Shed is the usual failure in an overload. Thousands of calls a second may end with it, so clients
-// make its error only once.
-var Shed = &Failure{
-	Code: pb.ErrorCode_TIMEOUT, Outcome: OutcomeNotProposed, Cause: context.DeadlineExceeded, Details: map[string]string{DetailOverload: "shed"},
-}
+// Thousands of calls a second may end with these, so clients make their errors only once.
+var (
+	shedAtDeadline  = unadmitted(context.DeadlineExceeded, true)
+	stuckAtDeadline = unadmitted(context.DeadlineExceeded, false)
+)
 
 // Unadmitted is the failure of an acquire that has got no place at a gate. ended is the error of its
 // context, or nil if its time is up.
 func Unadmitted(ended error, overloaded bool) *Failure {
-	if overloaded && errors.Is(ended, context.DeadlineExceeded) {
-		return Shed
+	switch {
+	case !errors.Is(ended, context.DeadlineExceeded):
+		return unadmitted(ended, overloaded)
+	case overloaded:
+		return shedAtDeadline
 	}
+	return stuckAtDeadline
+}
+
+func unadmitted(ended error, overloaded bool) *Failure {
 	f := &Failure{Code: pb.ErrorCode_TIMEOUT, Outcome: OutcomeNotProposed, Cause: ended}
 	if errors.Is(ended, context.Canceled) {
 		f.Code = pb.ErrorCode_UNAVAILABLE
 	}
 	if overloaded {
-		f.Details = Shed.Details
+		f.Details = map[string]string{DetailOverload: "shed"}
 	} else {
 		f.Reason = "the cluster has not answered the calls before this one"
 	}

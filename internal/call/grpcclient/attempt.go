@@ -66,7 +66,7 @@ func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 		return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "its connection is closed")
 	}
 	defer c.pool.done(e)
-	w := x.watch(ctx, x.lane.conn(), size)
+	w := x.watch(ctx, x.lane.conn(), size, len(x.rest))
 	defer w.stop()
 	ctx, sent := withMark(w.ctx)
 	ctx, end := x.askForQueueNews(ctx)
@@ -148,11 +148,11 @@ func (w watch) stop() {
 }
 
 // watch begins to watch an attempt on a connection. The caller must stop that, after conclude.
-func (x *exchange) watch(ctx context.Context, conn lane, size int) watch {
+func (x *exchange) watch(ctx context.Context, conn lane, size, others int) watch {
 	w := watch{ctx: ctx}
 	c, e := x.client, x.at
 	age := c.clock.Now().Sub(x.Sent)
-	if limit := x.attemptTimeout(ctx, len(x.rest)); limit > 0 {
+	if limit := x.attemptTimeout(ctx, others); limit > 0 {
 		w.ctx, w.cancel = c.clock.WithTimeout(ctx, limit-age)
 	}
 	if x.leavesSilence() {

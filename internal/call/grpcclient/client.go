@@ -111,9 +111,6 @@ func (c *Client) Clock() clock.Clock { return c.clock }
 // DefaultTTL is the cluster's, as the last member told it; 0 if none has.
 func (c *Client) DefaultTTL() time.Duration { return time.Duration(c.defaultTTL.Load()) }
 
-// IsOverloaded implements callctx.Host.
-func (c *Client) IsOverloaded() bool { return c.gate.IsOverloaded() }
-
 // IsClosed reports whether Close has begun.
 func (c *Client) IsClosed() bool { return c.life.Err() != nil }
 

@@ -100,7 +100,7 @@ func (x *exchange) tryDirect(ctx context.Context) (_ *failure.Failure, tried boo
 	if c.DefaultTTL() != local.DefaultTTL {
 		c.defaultTTL.Store(int64(local.DefaultTTL))
 	}
-	x.at, x.rounds = e, 1
+	x.at, x.rounds, x.others = e, 1, others
 	item := x.item(ctx)
 	reply := local.Call(x.beginDirect(ctx, cmp.Or(x.attemptTimeout(ctx, others), x.Timeout)), item)
 	w := x.endDirect()

@@ -71,7 +71,6 @@ func (c *Client) invoke(ctx context.Context, x *exchange) (Timing, *failure.Fail
 	if f := x.enter(ctx); f != nil {
 		return Timing{Begun: x.Begun, Total: c.clock.Now().Sub(x.Begun)}, f
 	}
-	callctx.TellAdmitted(ctx)
 	defer x.place.Skip() // an interceptor may panic
 	f := x.run(ctx)
 	total := x.Sent.Sub(x.Begun) + x.took
@@ -160,6 +159,9 @@ func (x *exchange) bound(ctx context.Context) context.Context {
 // try makes an attempt. Each but the first is a unary call.
 func (x *exchange) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 	f, tried := x.tryFast(ctx)
+	if tried && f != nil && !f.Final && ctx.Err() == nil {
+		x.rest = x.client.pool.others(x.at, x.lane)
+	}
 	if !tried {
 		if !x.choose(x.bound(ctx)) {
 			return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "no endpoint could be tried"), retry.Never

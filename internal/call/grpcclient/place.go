@@ -17,12 +17,15 @@ import (
 
 // enter waits for a place, if the call needs one. That counts against its wait, and then against its timeout.
 func (x *exchange) enter(ctx context.Context) (f *failure.Failure) {
-	if x.Op != retry.Acquire || !callctx.NeedsPlace(ctx, x.Attempt) || ctx.Err() != nil {
+	if x.Op != retry.Acquire || ctx.Err() != nil {
 		return nil
 	}
-	if x.place, f = x.client.gate.Enter(ctx, x.Limit(), x.Closed, failure.ClientClosed); f != nil {
+	if !callctx.NeedsPlace(ctx, x.Attempt) {
+		x.place = x.client.gate.Pass()
+	} else if x.place, f = x.client.gate.Enter(ctx, x.Limit(), x.Closed, failure.ClientClosed); f != nil {
 		return x.Settle(f)
 	}
+	callctx.TellAdmitted(ctx, x.place)
 	if x.place.Waited == 0 {
 		return nil
 	}

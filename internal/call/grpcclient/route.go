@@ -19,6 +19,7 @@ const maxRedirects = 5
 type routeState struct {
 	at      *endpoint   // of the attempt; nil between rounds
 	rest    []*endpoint // of the round
+	others  int         // the endpoints besides that of tryFast, which leaves rest empty
 	moveTo  *endpoint   // takes over an attempt that this client has ended; it may be at
 	reasons []reason    // of the round
 	cutOff  bool        // the call's time or context has ended the round

@@ -58,7 +58,7 @@ func (x *exchange) startOnStream(ctx context.Context) *callstream.Call {
 		x.client.pool.done(e)
 		return nil
 	}
-	x.at, x.rounds, call.OnQueued = e, 1, x.onQueued(ctx)
+	x.at, x.rounds, x.others, call.OnQueued = e, 1, others, x.onQueued(ctx)
 	if limit >= callstream.Briefly {
 		call.WaitBriefly(ctx)
 	}
@@ -101,10 +101,9 @@ func (x *exchange) awaitStream(ctx context.Context, call *callstream.Call) *fail
 	return x.conclude(w.ctx, f, err, true)
 }
 
-// watchFirst is watch for an attempt of tryFast that is slow or has failed. It also plans the rest of the round.
+// watchFirst is watch for an attempt of tryFast that is slow or has failed.
 func (x *exchange) watchFirst(ctx context.Context) watch {
-	x.rest = x.client.pool.others(x.at, x.lane)
-	return x.watch(x.bound(ctx), laneUrgent, 0)
+	return x.watch(x.bound(ctx), laneUrgent, 0, x.others)
 }
 
 // takeReply does what the unary call would: it fills the result and returns the refusal in it,

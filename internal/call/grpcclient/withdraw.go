@@ -35,9 +35,11 @@ func (c *Client) startWithdrawal(caller context.Context, key withdrawal.Key, ask
 		c.Withdrawals.Done(key)
 		return
 	}
+	done := c.gate.Withdrawing()
 	go func() {
 		defer c.Calls.End()
 		defer c.Withdrawals.Done(key)
+		defer done()
 		c.withdraw(caller, key, asker)
 	}()
 }

@@ -91,9 +91,11 @@ func (m *Member) CatchUp(ctx context.Context, op string) error {
 func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request, Asker: asker}
 	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
+	done := m.gate.Withdrawing()
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
 	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {
 		defer m.withdrawals.Done(key)
+		defer done()
 		retry.Persist(m.life.Clock, m.life.Ctx.Done(), withdrawLimit, m.cfg.Tick, func() bool {
 			c := m.loop.NewCall(m.loop.Patience())
 			c.Cmd = cmd
@@ -105,6 +107,7 @@ func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 		})
 	})
 	if !started {
+		done()
 		m.withdrawals.Done(key)
 	}
 }

@@ -25,7 +25,7 @@ type proposal struct {
 	missing *input.Fault    // of a nil request
 	forced  bool            // see replica.Call.Forced
 	remote  bool            // the caller can go to another member
-	gated   bool            // it needs a place at the member's gate
+	gated   bool            // it is an Acquire that has passed no gate in this process
 
 	place *admission.Place
 
@@ -58,7 +58,6 @@ func (p *proposal) run(ctx context.Context, c *Backend) *failure.Failure {
 	if f := p.enter(ctx); f != nil {
 		return f
 	}
-	callctx.TellAdmitted(ctx)
 	f := p.Run(ctx, retry.Transport{Try: p.try})
 	p.place.Leave(ctx, f)
 	return f
@@ -69,11 +68,16 @@ func (p *proposal) enter(ctx context.Context) (f *failure.Failure) {
 	if !p.gated || ctx.Err() != nil {
 		return nil
 	}
-	p.place, f = p.member.gate.Enter(ctx, p.Limit(), p.Closed, failure.MemberGone)
-	if f == nil && p.place.Waited > 0 {
+	if !callctx.NeedsPlace(ctx, p.Attempt) {
+		p.place = p.member.gate.Pass()
+	} else if p.place, f = p.member.gate.Enter(ctx, p.Limit(), p.Closed, failure.MemberGone); f != nil {
+		return f
+	}
+	callctx.TellAdmitted(ctx, p.place)
+	if p.place.Waited > 0 {
 		p.Begun = p.Clock.Now().Add(-p.place.Waited)
 	}
-	return f
+	return nil
 }
 
 func (p *proposal) recycle() {

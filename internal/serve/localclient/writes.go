@@ -59,7 +59,7 @@ func (c *Backend) acquire(ctx context.Context, by backend.Caller, req *client.Ac
 		Quota: by.Quota,
 		Share: command.Share{Weight: req.Weight, Limit: req.Limit}.Normal(),
 	}}
-	p.gated = !by.Admitted && callctx.NeedsPlace(ctx, req.Attempt)
+	p.gated = !by.Admitted
 	defer p.recycle()
 	if f := p.run(ctx, c); f != nil {
 		unsure := !f.Final && (f.Outcome == failure.OutcomeUnknown || req.Attempt > 1) // this call, or one that it repeats

@@ -128,10 +128,13 @@ const (
 	tenYears = 10 * 365 * 24 * time.Hour
 )
 
-// WithDefaults returns the configuration as Open would use it. Fields of Snapshots stay
-// zero, because their defaults are no fixed numbers.
+// WithDefaults returns the configuration as Open would use it. Fields of Snapshots that are zero
+// get their upper bounds. Set them to zero again if the log shall follow the table.
 func (c Config) WithDefaults() Config {
 	c.setDefaults()
+	most := c.compaction()
+	setDefault(&c.Snapshots.MinLogBytes, int(most.MinLog.Most))
+	setDefault(&c.Snapshots.KeepLogBytes, int(most.KeepLog.Most))
 	return c
 }
 

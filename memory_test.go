@@ -19,7 +19,11 @@ func TestMemoryLowersOnlyTheDefaultsOfSnapshots(t *testing.T) {
 		{Config{Memory: 256 << 20, Snapshots: Snapshots{MinLogBytes: 100 << 20}}, between(100, 100), between(4, 8)},
 		{Config{Snapshots: Snapshots{KeepLogBytes: 1 << 20}}, between(4, 64), between(1, 1)},
 	} {
-		cfg := c.cfg.WithDefaults()
+		cfg := c.cfg
+		if told := cfg.WithDefaults().Snapshots; uint64(told.MinLogBytes) != c.minLog.Most || uint64(told.KeepLogBytes) != c.keep.Most {
+			t.Errorf("Memory %d, %+v: WithDefaults tells %+v", cfg.Memory, cfg.Snapshots, told)
+		}
+		cfg.setDefaults()
 		if got := cfg.compaction(); got.MinLog != c.minLog || got.KeepLog != c.keep {
 			t.Errorf("Memory %d, %+v: got %+v", c.cfg.Memory, c.cfg.Snapshots, got)
 		}

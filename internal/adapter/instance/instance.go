@@ -60,7 +60,9 @@ type Config struct {
 func (c *Config) setDefaults() {
 	c.Voters = cmp.Or(c.Voters, autopilot.MinVoters)
 	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
+	snapshots := c.Node.Snapshots // zero follows the table
 	c.Node = c.Node.WithDefaults()
+	c.Node.Snapshots = snapshots
 	c.Audit = cmp.Or(c.Audit, c.Node.Logger)
 }
 

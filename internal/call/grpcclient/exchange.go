@@ -159,7 +159,7 @@ func (x *exchange) bound(ctx context.Context) context.Context {
 // try makes an attempt. Each but the first is a unary call.
 func (x *exchange) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 	f, tried := x.tryFast(ctx)
-	if tried && f != nil && !f.Final && ctx.Err() == nil {
+	if tried && f != nil && !f.Final && x.others > 0 && ctx.Err() == nil {
 		x.rest = x.client.pool.others(x.at, x.lane)
 	}
 	if !tried {
@@ -202,7 +202,7 @@ func (x *exchange) advise(f *failure.Failure) retry.Advice {
 	broken := x.Wait > 0 && f.Outcome == failure.OutcomeUnknown
 	f.Interrupted = broken && x.Op == retry.Acquire && (x.took >= retry.QueuedAfter || x.moveTo != nil)
 	switch {
-	case x.bounded.Err() != nil, f.IsShed() && x.isNearDeadline(x.bounded, f):
+	case x.client.ranOut(x.bounded), f.IsShed() && x.isNearDeadline(x.bounded, f):
 		return retry.Never
 	case f.Interrupted, x.moveTo == x.at, x.waitsOut(f):
 		return retry.Uncounted

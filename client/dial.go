@@ -18,7 +18,7 @@ import (
 // calls on. What fails on the way is repeated as cfg.RetryPolicy says, under one
 // ClientID and RequestID, so that a repeat never takes a second grant. Renewals, releases and
 // withdrawals do not queue behind other calls. Once a member has answered, Acquire,
-// Release and Renew share one stream to it: see Config.Stream. A client has about 16 000 calls
+// Release, Renew and withdrawals share one stream to it: see Config.Stream. A client has about 16 000 calls
 // open at a member. If waits take these places at all of its endpoints, further acquires and
 // reads wait too.
 //

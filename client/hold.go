@@ -139,6 +139,9 @@ type Held struct {
 // All holds of a client share one timer. From 64 holds on, they renew a little early, in
 // batches. A batch needs only a few messages on the stream.
 //
+// If more acquires come than the cluster can serve, Hold first waits for its turn in this process.
+// If its time ends there, the error is also ErrOverloaded.
+//
 // Hold returns the errors of RaftLockClient.Acquire. It returns ErrLockLost if it loses a grant
 // before it can return it; see WithWait. The error names the lock, and the holder if that is the reason.
 // After an error you have nothing to release. After ErrOutcomeUnknown, Hold withdraws its

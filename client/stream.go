@@ -1,6 +1,6 @@
 package client
 
-// StreamMode says whether Acquire, Release and Renew share one gRPC stream. That is several
+// StreamMode says whether Acquire, Release, Renew and withdrawals share one gRPC stream. That is several
 // times faster than a unary call for each, and they mean the same. But gRPC's unary
 // interceptors do not see calls on a stream.
 type StreamMode int

@@ -70,6 +70,7 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
 	synctest.Test(t, s.playFaults)
 	synctest.Test(t, s.playJob)
+	synctest.Test(t, s.playOverload)
 	synctest.Test(t, s.playReadmission)
 	s.playNetwork(t)
 	s.playJoin(t)
@@ -129,6 +130,27 @@ func (s *scrapes) playJob(t *testing.T) {
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
 	time.Sleep(time.Minute)
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+}
+
+// playOverload makes more calls than a slow disk can serve, in process and over the network.
+func (s *scrapes) playOverload(t *testing.T) {
+	cluster := testcluster.New(t, 1, testcluster.WithGRPC())
+	cfg := cluster.ClientConfig()
+	cfg.EnableMetrics = true
+	remote := cluster.Dial(cfg)
+	for _, locks := range []client.Client{cluster.Client(), remote} {
+		s.scrape(t, "overloaded", prommetrics.NewMember(cluster.Node(0)), prommetrics.New(remote.GetMetrics()))
+		cluster.DelayDisk(0, 0, 0)
+		wantError(t, "the first call", client.Do(t.Context(), locks, "first", func(context.Context, int64) error { return nil }), nil)
+		cluster.DelayDisk(0, 100*time.Millisecond, 0)
+		for i := range 300 {
+			go func() {
+				_, _ = client.Hold(t.Context(), locks, fmt.Sprint(i), client.WithWait(50*time.Millisecond))
+			}()
+		}
+		time.Sleep(5 * time.Second)
+	}
+	s.scrape(t, "overloaded", prommetrics.NewMember(cluster.Node(0)), prommetrics.New(remote.GetMetrics()))
 }
 
 // playReadmission lets a follower come back with an empty disk.

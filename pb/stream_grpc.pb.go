@@ -26,8 +26,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Calls carries many calls of Acquire, Release and Renew on one stream. A call means the
-// same as in the service RaftLock, and passes the same checks. A member need not serve
+// Calls carries many calls of Acquire, Release, Renew and withdrawals on one stream. A call
+// means the same as in the service RaftLock, and passes the same checks. A member need not serve
 // Calls. A client that cannot have the stream uses RaftLock.
 //
 // The format of an item never changes. Each side tells its version, and uses only what
@@ -79,8 +79,8 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // All implementations must embed UnimplementedCallsServer
 // for forward compatibility.
 //
-// Calls carries many calls of Acquire, Release and Renew on one stream. A call means the
-// same as in the service RaftLock, and passes the same checks. A member need not serve
+// Calls carries many calls of Acquire, Release, Renew and withdrawals on one stream. A call
+// means the same as in the service RaftLock, and passes the same checks. A member need not serve
 // Calls. A client that cannot have the stream uses RaftLock.
 //
 // The format of an item never changes. Each side tells its version, and uses only what

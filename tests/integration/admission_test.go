@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path"
 	"strings"
 	"sync"
@@ -13,8 +14,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -116,6 +121,65 @@ func TestWaitsInAQueueTakeNoPlace(t *testing.T) {
 	})
 }
 
+// forwarder returns a client of an instance that passes its calls on. The members do not tell it when a wait is queued.
+func forwarder(t *testing.T, c *testcluster.Cluster) client.Client {
+	dial := func(cfg client.Config) client.Client {
+		cl, err := client.Dial(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = cl.Close() }) // always nil
+		return cl
+	}
+	cfg := c.ClientConfig()
+	cfg.DialOptions = append(cfg.DialOptions, grpc.WithUnaryInterceptor(
+		func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			headers, _ := metadata.FromOutgoingContext(ctx)
+			headers.Delete("raftlock-queued")
+			return invoke(metadata.NewOutgoingContext(ctx, headers), method, req, reply, conn, opts...)
+		}))
+	service := lockservice.New(lockservice.Config{
+		Backend: backend.Proxy{Client: dial(cfg), TTL: time.Minute, Wait: time.Hour},
+		Cluster: c.Node(0).ClusterID, Leader: func() (string, string) { return "some", "" },
+	})
+	server, port := lockservice.NewServer(service, nil), bufconn.Listen(1<<20)
+	service.RegisterStream(server)
+	go func() { _ = server.Serve(port) }() // until Stop
+	t.Cleanup(server.Stop)
+	return dial(client.Config{Endpoints: []string{"127.0.0.1:1"}, Stream: client.StreamOn, DialOptions: []grpc.DialOption{
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return port.DialContext(ctx) }),
+	}})
+}
+
+func TestForwardedWaitsTakeNoPlace(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := forwarder(t, c)
+		hold(t, cl, "held", "holder")
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := crowd(gatePlaces, func(i int) {
+			_, _ = cl.Acquire(ctx, &client.AcquireRequest{LockID: "held", ClientID: fmt.Sprint(i), RequestID: "r", Wait: true})
+		})
+		if _, err := cl.Acquire(limit(t, time.Second), &client.AcquireRequest{LockID: "free", ClientID: "me"}); err != nil {
+			t.Error(err)
+		}
+		cancel()
+		ended()
+	}, testcluster.WithGRPC())
+}
+
+func TestSlowDiskIsNoOverload(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "held", "holder")
+		delayDisks(c, 90*time.Millisecond)
+		crowd(30, func(int) {
+			if _, err := client.Hold(limit(t, 80*time.Millisecond), cl, "held"); !errors.Is(err, client.ErrLockHeld) {
+				t.Errorf("%v, want ErrLockHeld", err)
+			}
+		})()
+	})
+}
+
 // Each client stays below its own limit. The leader refuses in time, so nobody has anything to withdraw.
 func TestLeaderShedsTheCallsOfManySmallClients(t *testing.T) {
 	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
@@ -199,7 +263,7 @@ func TestCallersWhoGiveUpShareMessages(t *testing.T) {
 		})()
 		time.Sleep(time.Second)
 		if reads, others := unary.of("GetLockInfo"), unary.of("Acquire")+unary.of("CancelWait"); reads != 1 || others != 0 {
-			t.Errorf("%d reads and %d other unary calls, want one read", reads, others)
+			t.Errorf("the unary calls are %v, want one read", unary.counts)
 		}
 		if queue := queueOf(t, cl, "held"); len(queue) != 0 {
 			t.Errorf("%d waiters are left", len(queue))

@@ -19,6 +19,8 @@ import (
 const (
 	// shedCounts is how long the cluster counts as overloaded after a call was shed.
 	shedCounts = time.Second
+	// outageAfter is how long a caller waits for a place while the cluster answers nobody.
+	outageAfter = 2 * time.Second
 	// withdrawalCounts is how long a withdrawal keeps a place at most. It may be repeated for a day.
 	withdrawalCounts = time.Second
 )
@@ -58,7 +60,7 @@ type Place struct {
 	deadline time.Duration // from since; 0 for none
 	calls    int           // that had a place then, with this one
 
-	// These are for a caller that waits. list is nil once it has the place.
+	// These are for a caller that waits. list is nil once it has left the queue.
 	list     *list.List
 	element  *list.Element
 	admitted chan struct{}
@@ -78,20 +80,12 @@ func (g *Gate) Enter(ctx context.Context, patience time.Duration, closed <-chan 
 	if remote > 0 {
 		patience = min(patience, retry.WaitWithin(remote))
 	}
-	var impatient <-chan time.Time
-	if own == 0 || own > patience {
-		timer := g.clock.NewTimer(patience)
-		defer timer.Stop()
-		impatient = timer.C
+	for p.await(ctx, min(patience, outageAfter), closed) && patience > outageAfter {
+		patience -= outageAfter
+		g.passInOutage(p)
 	}
-	select {
-	case <-p.admitted:
-		if ctx.Err() == nil {
-			return p, nil
-		}
-	case <-ctx.Done():
-	case <-impatient:
-	case <-closed:
+	if chans.IsClosed(p.admitted) && ctx.Err() == nil {
+		return p, nil
 	}
 	overloaded := g.giveUp(p)
 	if chans.IsClosed(closed) {
@@ -101,6 +95,35 @@ func (g *Gate) Enter(ctx context.Context, patience time.Duration, closed <-chan 
 		g.onShed()
 	}
 	return nil, failure.Unadmitted(ctx.Err(), overloaded)
+}
+
+// await waits for the place. It reports whether d has passed first.
+func (p *Place) await(ctx context.Context, d time.Duration, closed <-chan struct{}) bool {
+	var passed <-chan time.Time
+	if left, limited := p.gate.clock.Left(ctx); !limited || left > d {
+		timer := p.gate.clock.NewTimer(d)
+		defer timer.Stop()
+		passed = timer.C
+	}
+	select {
+	case <-passed:
+		return true
+	case <-p.admitted:
+	case <-ctx.Done():
+	case <-closed:
+	}
+	return false
+}
+
+// passInOutage admits a caller beyond the limit if the cluster answers nobody. There is no rate to
+// protect then, and the caller must hear of the outage, not wait for all before it to fail.
+func (g *Gate) passInOutage(p *Place) {
+	now := g.clock.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if p.list != nil && now.Sub(g.mu.answered) >= outageAfter {
+		g.give(g.mu.waiting.remove(p), now)
+	}
 }
 
 // enter takes a place, or joins the queue.
@@ -127,14 +150,22 @@ func (g *Gate) take(p *Place) {
 // admit gives the free places to callers that wait. g.mu is held.
 func (g *Gate) admit(now time.Time) {
 	for g.hasRoom() && g.mu.waiting.len() > 0 {
-		p := g.mu.waiting.next(now)
-		p.Waited, p.since = now.Sub(p.since), now
-		if p.deadline > 0 {
-			p.deadline = max(p.deadline-p.Waited, 1)
+		p := g.mu.waiting.next(now, g.mu.limit.target(0))
+		if p == nil {
+			return
 		}
-		g.take(p)
-		close(p.admitted)
+		g.give(p, now)
 	}
+}
+
+// give is take for a caller that has waited.
+func (g *Gate) give(p *Place, now time.Time) {
+	p.Waited, p.since = now.Sub(p.since), now
+	if p.deadline > 0 {
+		p.deadline = max(p.deadline-p.Waited, 1)
+	}
+	g.take(p)
+	close(p.admitted)
 }
 
 // giveUp is for a caller that waits no longer. It reports whether the cluster has answered others
@@ -148,12 +179,13 @@ func (g *Gate) giveUp(p *Place) (overloaded bool) {
 		g.mu.shed = now
 	}
 	g.mu.waiting.newestFirst = true
-	if p.list != nil {
+	switch {
+	case p.list != nil:
 		g.mu.waiting.remove(p)
-		return overloaded
+	case chans.IsClosed(p.admitted): // just now
+		g.mu.taken--
+		g.admit(now)
 	}
-	g.mu.taken-- // it has got a place just now
-	g.admit(now)
 	return overloaded
 }
 
@@ -179,12 +211,12 @@ func (g *Gate) Withdrawing() (done func()) {
 }
 
 // IsOverloaded is for a call that is overdue. It reports whether callers wait at the gate, one was
-// shed lately, or this call and several others still have no first answer.
+// shed lately, or this call and many others still have no first answer.
 func (p *Place) IsOverloaded() bool {
 	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && g.mu.taken > minLimit
+	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && g.mu.taken > lowLimit
 }
 
 // AnswerTime is how long a first answer should take at most; 0 before the first one.
@@ -207,10 +239,8 @@ func (p *Place) Skip() { p.free(func(*Gate, sample, time.Time) {}) }
 // Leave frees the place of a call that has ended with f, which is nil for a grant.
 func (p *Place) Leave(ctx context.Context, f *failure.Failure) {
 	switch {
-	case f == nil:
-		p.Queued()
-	case f.Final:
-		p.free((*Gate).refusedByTable)
+	case f == nil, f.Final:
+		p.free((*Gate).answered)
 	case f.IsShed():
 		p.free((*Gate).shedByMember)
 	case f.Code == pb.ErrorCode_TIMEOUT, ctx.Err() != nil:
@@ -237,9 +267,6 @@ func (g *Gate) answered(s sample, now time.Time) {
 	g.mu.answered = now
 	g.mu.limit.answered(s, g.mu.waiting.len() > 0)
 }
-
-// refusedByTable leaves the limit alone: a refusal may need no commit, so its time says little.
-func (g *Gate) refusedByTable(_ sample, now time.Time) { g.mu.answered = now }
 
 func (g *Gate) shedByMember(s sample, now time.Time) {
 	g.mu.answered, g.mu.shed = now, now

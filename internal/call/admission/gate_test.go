@@ -240,7 +240,7 @@ func TestPatienceAndCloseEndAWait(t *testing.T) {
 		c := newCluster(1000, 0)
 		c.fill(t)
 		closed := make(chan struct{})
-		time.AfterFunc(time.Minute, func() { close(closed) })
+		time.AfterFunc(3*time.Second/2, func() { close(closed) })
 		if _, f := c.gate.Enter(t.Context(), time.Second, closed, failure.ClientClosed); f.Code != pb.ErrorCode_TIMEOUT {
 			t.Errorf("at the end of its patience: %+v", f)
 		}
@@ -262,6 +262,63 @@ func TestEveryPlaceComesBack(t *testing.T) {
 		defer c.gate.mu.Unlock()
 		if c.gate.mu.taken != 0 || c.gate.mu.waiting.len() != 0 {
 			t.Errorf("%d places are taken, and %d callers wait", c.gate.mu.taken, c.gate.mu.waiting.len())
+		}
+	})
+}
+
+func TestCallerWithoutTimeForAnAnswerIsNotSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		places := c.fill(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		time.AfterFunc(time.Second-slack/2, places[0].Skip)
+		if _, f := c.enter(ctx); !f.IsShed() {
+			t.Errorf("the call has ended with %+v", f)
+		}
+		if _, f := c.gate.Enter(t.Context(), time.Nanosecond, nil, nil); f != nil {
+			t.Errorf("the free place is lost: %+v", f)
+		}
+	})
+}
+
+func TestStuckWithdrawalsKeepTheirPlacesOnlyForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, begun := newCluster(1000, 0), time.Now()
+		for range firstLimit {
+			c.gate.Withdrawing()
+		}
+		if _, f := c.enter(t.Context()); f != nil || time.Since(begun) != withdrawalCounts {
+			t.Errorf("%+v after %v", f, time.Since(begun))
+		}
+	})
+}
+
+func TestOutageKeepsNobodyAtTheGateForLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		c.fill(t)
+		begun := time.Now()
+		if _, f := c.enter(t.Context()); f != nil || time.Since(begun) != outageAfter {
+			t.Errorf("%+v after %v", f, time.Since(begun))
+		}
+	})
+}
+
+func TestRefusalsRestoreTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		for _, f := range []*failure.Failure{failure.TimedOut, {Code: pb.ErrorCode_LOCK_HELD, Final: true}} {
+			for range 40 {
+				p, _ := c.enter(t.Context())
+				time.Sleep(100 * time.Millisecond)
+				p.Leave(t.Context(), f)
+			}
+		}
+		for i := range firstLimit / 2 {
+			if _, f := c.gate.Enter(t.Context(), time.Nanosecond, nil, nil); f != nil {
+				t.Fatalf("there are only %d places", i)
+			}
 		}
 	})
 }

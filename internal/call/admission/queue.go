@@ -36,18 +36,27 @@ func (q *queue) remove(p *Place) *Place {
 	return p
 }
 
-// next removes the caller that gets the next place. The queue must not be empty.
-func (q *queue) next(now time.Time) *Place {
+// next removes the caller that gets the next place, or returns nil. A late one must have the time needed.
+func (q *queue) next(now time.Time, needed time.Duration) *Place {
 	q.setLateAside(now)
 	q.turns++
-	next := q.fresh.Front()
 	switch {
-	case next == nil:
-		next = q.late.Back()
+	case q.fresh.Len() == 0:
+		return q.nextLate(now, needed)
 	case q.newestFirst && q.turns%oldestEvery != 0:
-		next = q.fresh.Back()
+		return q.remove(q.fresh.Back().Value.(*Place))
 	}
-	return q.remove(next.Value.(*Place))
+	return q.remove(q.fresh.Front().Value.(*Place))
+}
+
+// nextLate drops those who have less than the time needed. They wait until they give up.
+func (q *queue) nextLate(now time.Time, needed time.Duration) *Place {
+	for q.late.Len() > 0 {
+		if p := q.remove(q.late.Back().Value.(*Place)); p.deadline-now.Sub(p.since) >= needed {
+			return p
+		}
+	}
+	return nil
 }
 
 func (q *queue) setLateAside(now time.Time) {

@@ -21,22 +21,26 @@ type API[E, V error] struct {
 	Overloaded      error // ErrOverloaded
 
 	shedOnce    sync.Once
-	shed, stuck E // the errors of shedAtDeadline and stuckAtDeadline
+	shed, stuck error // the reasons of shedAtDeadline and stuckAtDeadline
 }
 
 // Of returns the error of a failed operation. It is the same for all kinds of clients.
 func (a *API[E, V]) Of(op string, f *Failure) E {
-	if f != shedAtDeadline && f != stuckAtDeadline {
-		return a.newError(op, f)
+	a.shedOnce.Do(func() { a.shed, a.stuck = a.join(shedAtDeadline), a.join(stuckAtDeadline) })
+	var err error
+	switch f {
+	case shedAtDeadline:
+		err = a.shed
+	case stuckAtDeadline:
+		err = a.stuck
+	default:
+		err = a.join(f)
 	}
-	a.shedOnce.Do(func() { a.shed, a.stuck = a.newError(op, shedAtDeadline), a.newError(op, stuckAtDeadline) })
-	if f == shedAtDeadline {
-		return a.shed
-	}
-	return a.stuck
+	return a.NewError(op, err, f.Code, f.PublicDetails())
 }
 
-func (a *API[E, V]) newError(op string, f *Failure) E {
+// join returns all errors that f stands for, as one.
+func (a *API[E, V]) join(f *Failure) error {
 	err := f.Err
 	if err == nil {
 		err = a.reason(f)
@@ -51,7 +55,7 @@ func (a *API[E, V]) newError(op string, f *Failure) E {
 	if f.Cause != nil && !errors.Is(err, f.Cause) {
 		err = fmt.Errorf("%w: %w", err, f.Cause)
 	}
-	return a.NewError(op, err, f.Code, f.PublicDetails())
+	return err
 }
 
 func (a *API[E, V]) reason(f *Failure) error {

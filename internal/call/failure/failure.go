@@ -160,7 +160,7 @@ func EndedBy(err error, outcome Outcome) *Failure {
 // DetailOverload is the key of the detail that marks an acquire which a gate has shed.
 const DetailOverload = "overload"
 
-// Thousands of calls a second may end with these, so clients make their errors only once.
+// Thousands of calls a second may end with these, so clients word their errors only once.
 var (
 	shedAtDeadline  = unadmitted(context.DeadlineExceeded, true)
 	stuckAtDeadline = unadmitted(context.DeadlineExceeded, false)

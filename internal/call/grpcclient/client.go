@@ -91,6 +91,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Metrics != nil {
 		tap.changed, shed = cfg.Metrics.SetConnectionCount, cfg.Metrics.IncrShed
 	}
+	c.reads.turns = make(chan struct{}, maxSharedReads)
 	c.gate = admission.NewGate(c.clock, shed)
 	var err error
 	if c.pool, err = newPool(&c.cfg, tap); err != nil {

@@ -67,7 +67,11 @@ func (x *exchange) askForQueueNews(ctx context.Context) (_ context.Context, end 
 	if n.queued == nil {
 		return ctx, func() {}
 	}
-	untold := x.Clock.AfterFunc(x.at.queuedAfter(), x.place.Skip)
+	place := x.place
+	untold := x.Clock.AfterFunc(x.at.queuedAfter(), func() {
+		place.Skip()
+		n.tell() // a client that this instance calls for has no such timer on its stream
+	})
 	return context.WithValue(metadata.AppendToOutgoingContext(ctx, queuedHeader, "?"), queueNewsKey{}, n), func() {
 		untold.Stop()
 		n.mu.Lock()
@@ -89,10 +93,16 @@ func (e *endpoint) queuedAfter() time.Duration {
 func (n *queueNews) hear(header metadata.MD) bool {
 	news := told(queuedHeader, header)
 	n.at.tellsQueued.Store(news != "")
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if news == "yes" && n.queued != nil {
-		n.queued()
+	if news == "yes" {
+		n.tell()
 	}
 	return news == "yes"
+}
+
+func (n *queueNews) tell() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.queued != nil {
+		n.queued()
+	}
 }

@@ -9,8 +9,13 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// sharedReads has the reads under way that other callers may join. The zero value is ready.
+// maxSharedReads is how many locks a client reads at a time for overdue calls. A burst makes them all overdue at once.
+const maxSharedReads = 16
+
+// sharedReads has the reads under way that other callers may join.
 type sharedReads struct {
+	turns chan struct{} // has a token for each that is sent
+
 	mu   sync.Mutex
 	open map[readKey]*LockRead
 }
@@ -39,6 +44,11 @@ func (c *Client) ReadLock(ctx context.Context, req *pb.GetLockInfoRequest, read 
 			return other
 		}
 		defer c.reads.end(key, own)
+		select {
+		case c.reads.turns <- struct{}{}:
+			defer func() { <-c.reads.turns }()
+		case <-ctx.Done(): // read sends nothing
+		}
 	}
 	read(own)
 	return own

@@ -61,7 +61,6 @@ func (c *Backend) DefaultWait() time.Duration { return c.member.cfg.Limits.Defau
 // DefaultTTL is the member's, for a server that tells it to its callers.
 func (c *Backend) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
 
-
 // BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
 func (c *Backend) BeginBurst() { c.member.loop.BeginBurst() }
 func (c *Backend) EndBurst()   { c.member.loop.EndBurst() }

@@ -2,10 +2,8 @@ package admission
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -13,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
-	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -48,24 +45,6 @@ func NewGate(c clock.Clock, onShed func()) *Gate {
 	return g
 }
 
-// Place is the right of one acquire to be under way. The first call of Queued or Leave frees it,
-// and later ones do nothing. They may come from any goroutine, also on nil.
-type Place struct {
-	// Waited is how long the caller has waited for it.
-	Waited time.Duration
-
-	gate     *Gate
-	freed    atomic.Bool
-	since    time.Time     // when the caller came, and then when it got the place
-	deadline time.Duration // from since; 0 for none
-	calls    int           // that had a place then, with this one
-
-	// These are for a caller that waits. list is nil once it has left the queue.
-	list     *list.List
-	element  *list.Element
-	admitted chan struct{}
-}
-
 // Enter returns a place. It waits for one until ctx ends, for patience at most, or until closed is
 // closed; then the failure is ifClosed. A remote caller is refused shortly before its deadline,
 // so it learns that it has nothing to withdraw.
@@ -95,24 +74,6 @@ func (g *Gate) Enter(ctx context.Context, patience time.Duration, closed <-chan 
 		g.onShed()
 	}
 	return nil, failure.Unadmitted(ctx.Err(), overloaded)
-}
-
-// await waits for the place. It reports whether d has passed first.
-func (p *Place) await(ctx context.Context, d time.Duration, closed <-chan struct{}) bool {
-	var passed <-chan time.Time
-	if left, limited := p.gate.clock.Left(ctx); !limited || left > d {
-		timer := p.gate.clock.NewTimer(d)
-		defer timer.Stop()
-		passed = timer.C
-	}
-	select {
-	case <-passed:
-		return true
-	case <-p.admitted:
-	case <-ctx.Done():
-	case <-closed:
-	}
-	return false
 }
 
 // passInOutage admits a caller beyond the limit if the cluster answers nobody. There is no rate to
@@ -208,59 +169,6 @@ func (g *Gate) Withdrawing() (done func()) {
 		stuck.Stop()
 		p.Skip()
 	}
-}
-
-// IsOverloaded is for a call that is overdue. It reports whether callers wait at the gate, one was
-// shed lately, or this call and many others still have no first answer.
-func (p *Place) IsOverloaded() bool {
-	g, now := p.gate, p.gate.clock.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && g.mu.taken > lowLimit
-}
-
-// AnswerTime is how long a first answer should take at most; 0 before the first one.
-func (p *Place) AnswerTime() time.Duration {
-	g := p.gate
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.mu.limit.base == 0 {
-		return 0
-	}
-	return g.mu.limit.target(0)
-}
-
-// Queued frees the place of a call that waits in its lock's queue.
-func (p *Place) Queued() { p.free((*Gate).answered) }
-
-// Skip frees a place whose call tells nothing about the cluster's speed.
-func (p *Place) Skip() { p.free(func(*Gate, sample, time.Time) {}) }
-
-// Leave frees the place of a call that has ended with f, which is nil for a grant.
-func (p *Place) Leave(ctx context.Context, f *failure.Failure) {
-	switch {
-	case f == nil, f.Final:
-		p.free((*Gate).answered)
-	case f.IsShed():
-		p.free((*Gate).shedByMember)
-	case f.Code == pb.ErrorCode_TIMEOUT, ctx.Err() != nil:
-		p.free((*Gate).missed)
-	default:
-		p.Skip()
-	}
-}
-
-// free tells the gate how the call has fared. note runs under the gate's mutex.
-func (p *Place) free(note func(*Gate, sample, time.Time)) {
-	if p == nil || p.freed.Swap(true) {
-		return
-	}
-	g, now := p.gate, p.gate.clock.Now()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	note(g, sample{now.Sub(p.since), p.deadline, p.calls}, now)
-	g.mu.taken--
-	g.admit(now)
 }
 
 func (g *Gate) answered(s sample, now time.Time) {

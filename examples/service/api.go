@@ -30,6 +30,8 @@ func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 			http.Error(w, "this customer is being billed", http.StatusConflict)
 		case errors.Is(err, client.ErrInvalidArgument):
 			http.Error(w, "invalid customer", http.StatusBadRequest)
+		case errors.Is(err, client.ErrOverloaded):
+			http.Error(w, "too busy: try again later", http.StatusServiceUnavailable)
 		default: // an outage, or bill has failed
 			slog.Warn("billing failed", "customer", customer, "error", err)
 			http.Error(w, "billing did not finish", http.StatusServiceUnavailable)

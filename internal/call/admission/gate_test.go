@@ -322,3 +322,24 @@ func TestRefusalsRestoreTheLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestOldestCallerGetsAShareOfThePlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		places := c.fill(t)
+		var admitted atomic.Bool
+		go func() {
+			_, f := c.enter(t.Context())
+			admitted.Store(f == nil)
+		}()
+		c.gate.Enter(t.Context(), time.Millisecond, nil, nil) // it gives up, so the newest go first
+		for _, p := range places[:oldestEvery] {
+			go c.enter(t.Context())
+			synctest.Wait()
+			p.Skip()
+		}
+		if synctest.Wait(); !admitted.Load() {
+			t.Error("all places went to newer callers")
+		}
+	})
+}

@@ -113,7 +113,6 @@ type Held struct {
 	lease *holder   // of the lock that Hold was called with
 	set   holderSet // that one, and those of And
 	ctx   workContext
-	bound boundWork
 }
 
 // Hold takes a lock and keeps it until Release, renewing it in the background. It

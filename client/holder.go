@@ -1,6 +1,7 @@
 package client
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -66,9 +67,9 @@ type holder struct {
 		outcome error // of the release that settled it
 		unheard bool  // if eager: a renewal had an unknown outcome
 
-		cancels []context.CancelCauseFunc
-		life    context.Context // nil unless life was called
-		slept   chan struct{}   // one slot, never closed; nil unless sleeps was called
+		hooks list.List       // of context.CancelCauseFunc; see onEnd
+		life  context.Context // nil unless life was called
+		slept chan struct{}   // one slot, never closed; nil unless sleeps was called
 
 		endDiscard context.CancelFunc // nil unless one is under way
 		releasing  bool               // a caller's release is under way
@@ -77,10 +78,24 @@ type holder struct {
 }
 
 // step brings the state up to the present, and applies an event unless that is nil. It returns why
-// the lease is over, nil while it is held.
+// the lease is over, nil while it is held. If it is over, its contexts are cancelled on return.
 func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	wasHeld := l.mu.over == nil
+	l.stepLocked(event)
+	over := l.mu.over
+	l.mu.Unlock()
+	if over == nil {
+		return nil
+	}
+	l.runHooks(over)
+	if wasHeld && over != errReleased {
+		l.countLoss()
+	}
+	return over
+}
+
+func (l *holder) stepLocked(event func(s *lease.State, now clock.Mark)) {
 	s, now := &l.mu.state, l.clock.Mark()
 	stopAt, renewAt := s.StopAt, s.RenewAt
 	if s.Advance(now) {
@@ -94,7 +109,6 @@ func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
 	if s.Phase == lease.Held && (s.StopAt != stopAt || s.RenewAt != renewAt) {
 		l.setTimers(now)
 	}
-	return l.mu.over
 }
 
 func (l *holder) noteExpiry() {
@@ -140,16 +154,39 @@ func (l *holder) begin(o *offer, keep bool) bool {
 	})
 }
 
-// onEnd has cancel called with the cause when the lease ends, before anybody can
-// see that it has.
-func (l *holder) onEnd(cancel context.CancelCauseFunc) {
+// onEnd has cancel called with the cause when the lease ends, before anybody can see that it has.
+// It may be called more than once, and concurrently. The result is for removeHook.
+func (l *holder) onEnd(cancel context.CancelCauseFunc) *list.Element {
+	l.mu.Lock()
+	hook, over := l.mu.hooks.PushBack(cancel), l.mu.over
+	l.mu.Unlock()
+	if over != nil {
+		l.runHooks(over)
+	}
+	return hook
+}
+
+// removeHook undoes onEnd. It may be called again.
+func (l *holder) removeHook(hook *list.Element) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.over != nil {
-		cancel(l.mu.over)
-		return
+	l.mu.hooks.Remove(hook)
+}
+
+// runHooks calls the hooks without the mutex: a cancellation calls Done and Value of the parent
+// context, which may look at this lease. A hook stays listed until it has returned. So everybody
+// who finds the lease over finishes the list, and nobody has to wait for another goroutine.
+func (l *holder) runHooks(cause error) {
+	for {
+		l.mu.Lock()
+		hook := l.mu.hooks.Front()
+		l.mu.Unlock()
+		if hook == nil {
+			return
+		}
+		hook.Value.(context.CancelCauseFunc)(cause)
+		l.removeHook(hook)
 	}
-	l.mu.cancels = append(l.mu.cancels, cancel)
 }
 
 // expiredAfter adds the last renewal's failure to errExpired. It adds only the text:
@@ -222,8 +259,7 @@ func (l *holder) end(cause error) {
 	})
 }
 
-// endLocked cancels under the mutex, so that no context outlives for a moment
-// what look says. Contexts call nobody back when they are cancelled.
+// endLocked is part of a step, which runs the hooks afterwards.
 func (l *holder) endLocked(cause error) {
 	l.mu.state.End()
 	l.mu.over = cause
@@ -232,16 +268,12 @@ func (l *holder) endLocked(cause error) {
 			timer.Stop()
 		}
 	}
-	for _, cancel := range l.mu.cancels {
-		cancel(cause)
-	}
-	l.mu.cancels = nil
-	if cause == errReleased {
-		return
-	}
 	if l.mu.unheard && errors.Is(cause, errExpired) {
 		l.discardAt(l.mu.state.ExpiresAt)
 	}
+}
+
+func (l *holder) countLoss() {
 	if counter, ok := l.client.(metrics.LossCounter); ok {
 		counter.CountLostLock()
 	} else if l.host != nil {

@@ -112,13 +112,17 @@ type autoRenewer struct {
 }
 
 func (r *autoRenewer) Start(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.mu.cancel != nil {
+	first := r.mu.cancel == nil
+	if first {
+		r.mu.cancel = cancel
+	}
+	r.mu.Unlock()
+	if !first {
+		cancel()
 		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	r.mu.cancel = cancel
 	go func() {
 		defer close(r.done)
 		defer r.hedges.running.Wait()
@@ -133,8 +137,9 @@ func (r *autoRenewer) Stop(ctx context.Context) error {
 		r.mu.cancel = func() {} // a later Start does nothing
 		close(r.done)
 	}
-	r.mu.cancel()
+	cancel := r.mu.cancel
 	r.mu.Unlock()
+	cancel() // without the mutex, because it calls the context of Start
 	if chans.IsClosed(r.done) {
 		return r.Err()
 	}

@@ -58,6 +58,7 @@ type Deployment struct {
 	dialed   int
 	front    *front
 	ending   sync.WaitGroup
+	serve    func(context.Context, *Instance) error // nil without Serve
 
 	mu          sync.Mutex
 	listed      map[string]listing // by address
@@ -78,6 +79,7 @@ type Instance struct {
 	process   *process
 	port      *clientPort
 	recorder  *deploymentHistory
+	service   *service // nil without Serve
 }
 
 // Name is the name that the instance has chosen.
@@ -177,6 +179,9 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	i.port = d.openClientPort(i)
 	i.locks = d.recorder.Client(pausable{i.core.Client(), *i.process}, host)
 	d.running = append(d.running, i)
+	if d.serve != nil {
+		d.startService(i)
+	}
 	return i
 }
 
@@ -231,6 +236,7 @@ func (i *Instance) operator() operator.Operator {
 }
 
 // Replace is one step of a rolling update: it starts an instance, waits until that is ready, and stops old.
+// Work that still runs in old loses its client, as in a crash. Use Serve to have it stopped first.
 func (d *Deployment) Replace(old *Instance) *Instance {
 	d.tb.Helper()
 	next := d.start("", old.zone, d.newDisk(old.disk.ephemeral))
@@ -252,6 +258,10 @@ func (d *Deployment) BeginStop(instances ...*Instance) (wait func()) {
 // Kill ends instances without a word to the others.
 func (d *Deployment) Kill(instances ...*Instance) {
 	d.end(instances, func(i *Instance) error {
+		if i.service != nil {
+			i.service.killed.Store(true)
+			defer d.ending.Go(i.service.stop)
+		}
 		defer i.disk.faults.mend()
 		i.port.cut()
 		i.process.kill()

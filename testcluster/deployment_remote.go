@@ -77,10 +77,13 @@ func (d *Deployment) openClientPort(i *Instance) *clientPort {
 	return &clientPort{service, d.front.serve(addr, service, *i.process), sync.OnceFunc(func() { d.front.shut(addr) })}
 }
 
-// close takes the steps of embed.Member.Close.
+// close stops the service, and takes the steps of embed.Member.Close.
 func (i *Instance) close() error {
 	i.warp.Resume()
 	i.disk.faults.mend()
+	if i.service != nil {
+		i.service.stop()
+	}
 	i.core.Leave()
 	callctx.AwaitReleases(i.core.Client(), i.core.Done())
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)

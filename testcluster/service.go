@@ -1,0 +1,57 @@
+package testcluster
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"runtime/debug"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// stopTimeout is how long a user's service may take to return after its context has ended.
+const stopTimeout = 5 * time.Minute
+
+// service is one call of a user's function, in a Scenario or in a Deployment.
+type service struct {
+	tb     testing.TB
+	name   string
+	ctx    context.Context
+	cancel context.CancelFunc
+	killed atomic.Bool   // its result does not count
+	done   chan struct{} // closed when the function has returned
+}
+
+func newService(ctx context.Context, tb testing.TB, name string) *service {
+	ctx, cancel := context.WithCancel(ctx)
+	return &service{tb: tb, name: name, ctx: ctx, cancel: cancel, done: make(chan struct{})}
+}
+
+// run calls fn. It fails the test for a panic, and for an error that no stop or kill explains.
+func (s *service) run(fn func(context.Context) error) {
+	defer close(s.done)
+	defer s.cancel()
+	defer func() {
+		if r := recover(); r != nil {
+			s.tb.Errorf("testcluster: %s has panicked: %v\n%s", s.name, r, debug.Stack())
+		}
+	}()
+	switch err := fn(s.ctx); {
+	case err == nil || s.killed.Load():
+	case s.ctx.Err() == nil:
+		s.tb.Errorf("testcluster: %s has returned an error before it was told to stop: %v", s.name, err)
+	case !errors.Is(err, context.Canceled) && !errors.Is(err, http.ErrServerClosed):
+		s.tb.Errorf("testcluster: %s has returned an error while it stopped: %v", s.name, err)
+	}
+}
+
+// stop cancels the function's context, and waits for it.
+func (s *service) stop() {
+	s.cancel()
+	select {
+	case <-s.done:
+	case <-time.After(stopTimeout):
+		s.tb.Errorf("testcluster: %s does not stop: its function has not returned %v after its context was cancelled", s.name, stopTimeout)
+	}
+}

@@ -3,8 +3,6 @@ package testcluster
 import (
 	"errors"
 	"fmt"
-	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -74,35 +72,6 @@ func ofBubble(t interface{ Deadline() (time.Time, bool) }) (yes bool) {
 	return false
 }
 
-// bubbled is a goroutine of a synctest bubble, as package runtime prints it.
-type bubbled struct {
-	state string // what it waits for
-	text  string // the whole print
-}
-
-// header is what a goroutine of a bubble starts with when it is printed.
-var header = regexp.MustCompile(`^goroutine \d+ \[(.*), (synctest bubble \d+)(?:, [^]]*)?\]:`)
-
-// others returns the goroutines of the caller's bubble, but for the caller and
-// those of package testing.
-func others() (all []bubbled) {
-	prints := make([]byte, 1<<20)
-	prints = prints[:runtime.Stack(prints, true)]
-	blocks := strings.Split(string(prints), "\n\n")
-	own := header.FindStringSubmatch(blocks[0]) // the caller comes first
-	if own == nil {
-		return nil
-	}
-	for _, text := range blocks[1:] {
-		m := header.FindStringSubmatch(text)
-		if m == nil || m[2] != own[2] || strings.Contains(text, "\ntesting/synctest.") || strings.Contains(text, "\ninternal/synctest.") {
-			continue
-		}
-		all = append(all, bubbled{state: m[1], text: text})
-	}
-	return all
-}
-
 // checkSockets fails a test in a bubble in which a goroutine waits for a real
 // socket or pipe: virtual time stands still as long as it does, and the test would
 // hang until go test ends it.
@@ -111,7 +80,7 @@ func checkSockets(tb testing.TB) {
 	if !inBubble() {
 		return
 	}
-	for _, g := range others() {
+	for _, g := range goroutinesOf(ownBubble()) {
 		if strings.HasPrefix(g.state, "IO wait") {
 			tb.Fatalf("testcluster: a goroutine of this synctest bubble waits for a real socket or pipe, so that virtual time stands still: "+
 				"use a connection in memory (net.Pipe, bufconn, Cluster.Dial), or leave the bubble away\n%s", g.text)

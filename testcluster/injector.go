@@ -1,0 +1,241 @@
+package testcluster
+
+import (
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Fault is a kind of fault that Explore injects.
+type Fault string
+
+const (
+	// FaultPause freezes a process until its locks have expired.
+	FaultPause Fault = "pause"
+	// FaultKill ends a process as kill -9 does, and starts another within 5 s.
+	FaultKill Fault = "kill"
+	// FaultCut cuts a process off from the cluster and from HTTP, for up to two TTLs. Its steps go on.
+	FaultCut Fault = "network cut"
+	// FaultLostAnswers loses the answers to a process's lock calls, and the HTTP responses from and to
+	// it, for up to two TTLs. The requests take effect.
+	FaultLostAnswers Fault = "lost answers"
+	// FaultLeaderCrash crashes the raft leader, and restarts it within 5 s.
+	FaultLeaderCrash Fault = "raft leader crash"
+	// FaultRollingRestart replaces all processes gracefully, one by one. In half of the rollouts,
+	// each new process starts before the old one stops.
+	FaultRollingRestart Fault = "rolling restart"
+)
+
+func allFaults() []Fault {
+	return []Fault{FaultPause, FaultKill, FaultCut, FaultLostAnswers, FaultLeaderCrash, FaultRollingRestart}
+}
+
+// injection is one fault. The scenario's mutex guards successor.
+type injection struct {
+	kind      Fault
+	at        step     // without a site, it has struck at a random time
+	successor *Process // the first that has got a lock of the victim
+}
+
+// takenOverBy notes that p has got a lock of the victim, and reports whether it is the first. f may be nil.
+func (f *injection) takenOverBy(p *Process) bool {
+	if f == nil || f.successor != nil {
+		return false
+	}
+	f.successor = p
+	return true
+}
+
+// injector injects one fault after the other.
+type injector struct {
+	*Scenario
+	dice *rand.Rand
+	end  time.Time
+}
+
+// injectFaults returns when the last fault is healed. It runs two injectors, so that a fault can
+// strike during the takeover that another has caused. Only one of them has the faults that concern
+// all processes: the cluster keeps its quorum, and rollouts do not overlap.
+func (s *Scenario) injectFaults() {
+	kinds := slices.Clone(s.cfg.faults)
+	if slices.Contains(kinds, FaultPause) {
+		kinds = append(kinds, FaultPause, FaultPause) // it finds the most, and has the most variants
+	}
+	local := slices.DeleteFunc(slices.Clone(kinds), func(f Fault) bool { return f == FaultLeaderCrash || f == FaultRollingRestart })
+	end := time.Now().Add(s.cfg.duration)
+	first, second := injector{s, dice(s.seed, "injector", "first"), end}, injector{s, dice(s.seed, "injector", "second"), end}
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() {
+		second.sleepUpTo(s.cfg.duration / 2)
+		second.run(local)
+	})
+	first.run(kinds)
+}
+
+func (in injector) run(kinds []Fault) {
+	for i := 0; len(kinds) > 0 && time.Now().Before(in.end) && !in.t.Failed(); i = (i + 1) % len(kinds) {
+		if i == 0 {
+			in.dice.Shuffle(len(kinds), func(a, b int) { kinds[a], kinds[b] = kinds[b], kinds[a] })
+		}
+		f := &injection{kind: kinds[i]}
+		if in.dice.IntN(5) > 0 && in.strikeAtStep(f) || in.strikeNow(f) {
+			in.complete(f)
+		}
+		in.sleepUpTo(10 * time.Second)
+	}
+}
+
+func (in injector) sleepUpTo(d time.Duration) { time.Sleep(between(in.dice, d/10, d)) }
+
+// strikeAtStep chooses among sites and not among steps, so that a rare step is hit as often as a
+// frequent one. A site that does not come is forgotten until it comes again.
+func (in injector) strikeAtStep(f *injection) bool {
+	in.mu.Lock()
+	sites := slices.Clone(in.sites)
+	in.mu.Unlock()
+	if len(sites) == 0 {
+		return false
+	}
+	target, after, skip := sites[in.dice.IntN(len(sites))], in.dice.IntN(2) == 0, in.dice.IntN(4)
+	struck := in.awaitStep(min(in.cfg.duration/5*2, time.Until(in.end)), func(at step) bool {
+		if at.after != after {
+			return false
+		}
+		skip--
+		return (at.site == target || target == site{} && skip < 0) && in.strike(f, at)
+	})
+	if !struck {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.sites = slices.DeleteFunc(in.sites, func(s site) bool { return s == target })
+	}
+	return struck
+}
+
+func (in injector) strikeNow(f *injection) bool {
+	in.sleepUpTo(time.Second)
+	candidates := in.Processes()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return slices.ContainsFunc(in.dice.Perm(len(candidates)), func(i int) bool { return in.strike(f, step{process: candidates[i]}) })
+}
+
+// strike begins a fault, unless the process has one or is stopping. in.mu is held.
+func (in injector) strike(f *injection, at step) bool {
+	p := at.process
+	if p.fault != nil || p.stopping() {
+		return false
+	}
+	p.fault, f.at = f, at
+	text := "FAULT " + string(f.kind)
+	if at.after {
+		text += ", after"
+	} else if at.site != (site{}) {
+		text += ", before"
+	}
+	in.timeline.add(event{level: faultLevel, fault: f, who: p.name, text: text, site: at.site})
+	switch f.kind {
+	case FaultPause:
+		p.locks.Pause()
+	case FaultKill:
+		p.kill()
+	case FaultCut:
+		p.locks.Cut()
+	case FaultLostAnswers:
+		p.locks.DropAnswers()
+	}
+	return true
+}
+
+// complete lets a fault last, and heals it.
+func (in injector) complete(f *injection) {
+	switch f.kind {
+	case FaultPause:
+		if in.wakeAtStep(f) {
+			return
+		}
+	case FaultKill:
+		in.sleepUpTo(5 * time.Second)
+		in.replace(f.at.process)
+		return
+	case FaultCut, FaultLostAnswers:
+		in.sleepUpTo(2 * in.longestTTL())
+	case FaultLeaderCrash:
+		member := in.cluster.CrashLeader()
+		in.sleepUpTo(5 * time.Second)
+		in.cluster.Restart(member)
+	case FaultRollingRestart:
+		in.rollOut(f)
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.heal(f)
+}
+
+// heal ends a fault. in.mu is held.
+func (in injector) heal(f *injection) {
+	p := f.at.process
+	in.timeline.add(event{level: faultLevel, fault: f, who: p.name, text: "end of " + string(f.kind)})
+	p.fault = nil
+	p.locks.machine.free()
+}
+
+// wakeAtStep waits beyond the TTL. Three pauses in four end sooner, just before one of the first steps
+// of the lock's next holder: until its first write, a store may know only the old token.
+func (in injector) wakeAtStep(f *injection) bool {
+	ttl := in.longestTTL()
+	variant, skip := in.dice.IntN(4), in.dice.IntN(3)
+	return in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
+		if at.after || at.process != f.successor {
+			return false
+		}
+		skip--
+		wake := variant < 2 && at.site == f.at.site || variant == 2 && skip < 0
+		if wake {
+			in.heal(f)
+		}
+		return wake
+	})
+}
+
+func (in injector) replace(old *Process) {
+	in.startProcess(old.index, "starts in place of "+old.name)
+}
+
+func (in injector) rollOut(f *injection) {
+	surge := in.dice.IntN(2) == 0
+	for _, old := range slices.Insert(in.Processes(), 0, f.at.process) {
+		if !in.claim(old, f) {
+			continue
+		}
+		if surge {
+			in.replace(old)
+			in.sleepUpTo(2 * time.Second)
+		}
+		in.timeline.add(event{who: old.name, text: "is told to stop"})
+		old.service.cancel()
+		<-old.exited
+		if !surge {
+			in.replace(old)
+		}
+		in.sleepUpTo(2 * time.Second)
+	}
+}
+
+// claim waits until p has no fault but f. It reports false if p has ended by then.
+func (in injector) claim(p *Process, f *injection) bool {
+	for ; !p.stopping(); time.Sleep(time.Second) {
+		in.mu.Lock()
+		free := p.fault == nil || p.fault == f
+		if free {
+			p.fault = f
+		}
+		in.mu.Unlock()
+		if free {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,117 @@
+package testcluster
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// Process is one run of a service in a Scenario, from its start to its stop or kill.
+// Its methods may be called concurrently.
+type Process struct {
+	scenario *Scenario
+	name     string
+	index    int
+	locks    *processClient
+	host     *httpHost
+	service  *service
+	exited   chan struct{} // closed when its function has returned, and its client is closed
+
+	// The scenario's mutex guards the rest.
+	dice  *rand.Rand
+	fault *injection // the one that it suffers, or nil
+}
+
+// Name is "p1", "p2" and so on. A restart gives a new name.
+func (p *Process) Name() string { return p.name }
+
+// Index is from 0 to n-1 among the n processes of Run. A replacement has the index of the process
+// that it replaces. In a rolling restart, both may run for a moment.
+func (p *Process) Index() int { return p.index }
+
+// Client is the process's lock client.
+func (p *Process) Client() client.Client { return p.locks }
+
+// Addr is the host and port of Listener. A restart gives a new address.
+func (p *Process) Addr() string { return p.host.addr.hostPort }
+
+// Listener accepts the connections to Addr, in memory. Step works with the contexts of the requests
+// that an http.Server reads from it. It is closed with its connections when the process ends.
+func (p *Process) Listener() net.Listener { return p.host }
+
+// HTTPClient reaches the other processes, and nothing else. The faults of both ends apply.
+func (p *Process) HTTPClient() *http.Client { return p.host.client }
+
+// Running reports whether the process is neither paused nor dead. Go cannot freeze or kill goroutines,
+// so a check that looks into the memory of processes must skip those that do not run.
+func (p *Process) Running() bool { return !p.dead() && p.locks.machine.paused() == nil }
+
+func (p *Process) dead() bool     { return p.host.life.Err() != nil }
+func (p *Process) stopping() bool { return p.service.ctx.Err() != nil }
+
+type processKey struct{}
+
+// processOf returns the process that a context belongs to, or nil. A handler belongs to its
+// server, even if that has no BaseContext.
+func processOf(ctx context.Context) *Process {
+	if p, ok := ctx.Value(processKey{}).(*Process); ok {
+		return p
+	}
+	addr, _ := ctx.Value(http.LocalAddrContextKey).(httpAddr)
+	return addr.process
+}
+
+func (s *Scenario) startProcess(index int, note string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	name := fmt.Sprint("p", len(s.processes)+1)
+	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
+	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
+	p.host = s.network.add(httpAddr{name + ".invalid:80", p}, p.locks.machine)
+	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)
+	s.processes = append(s.processes, p)
+	s.timeline.add(event{who: name, text: note})
+	go p.service.run(func(ctx context.Context) error {
+		p.delay(callLatency)
+		return s.serve(ctx, p)
+	})
+	s.exits.Go(p.exit)
+}
+
+// exit cleans up after the process, whatever ends it.
+func (p *Process) exit() {
+	defer close(p.exited)
+	<-p.service.ctx.Done()
+	p.service.stop()
+	p.locks.machine.stand()
+	p.host.close()
+	_ = p.locks.Close() // always nil
+}
+
+// kill cuts the process off before it cancels its context, so that it can release nothing.
+func (p *Process) kill() {
+	p.service.killed.Store(true)
+	p.locks.Cut()
+	line, _ := p.locks.machine.way()
+	line.end()
+	p.host.close()
+	p.service.cancel()
+}
+
+// delay sleeps for a seeded time up to limit. Goroutines that wake at different instants run in
+// the same order each time, and a loop without a sleep of its own lets virtual time pass.
+func (p *Process) delay(limit time.Duration) {
+	p.scenario.mu.Lock()
+	d := between(p.dice, time.Millisecond, limit)
+	p.scenario.mu.Unlock()
+	time.Sleep(d)
+}
+
+func between(dice *rand.Rand, least, most time.Duration) time.Duration {
+	return least + time.Duration(dice.Float64()*float64(most-least))
+}

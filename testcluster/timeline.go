@@ -1,0 +1,117 @@
+package testcluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	// maxEvents bounds the memory of a timeline. It keeps the newest events.
+	maxEvents = 200_000
+	// A summary has the last shownFaults beginnings and ends of faults. It has the events around
+	// shownSuspects of the faults, and the last shownEvents of all.
+	shownFaults, shownSuspects, shownEvents = 20, 3, 6
+)
+
+type eventLevel int
+
+const (
+	detailLevel   eventLevel = iota
+	takeoverLevel            // another process gets a lock of a fault's victim
+	staleLevel               // the victim takes a step that it began before the takeover
+	faultLevel               // a fault or a phase begins or ends
+)
+
+type event struct {
+	at        time.Duration
+	level     eventLevel
+	fault     *injection // that it belongs to, or nil
+	who, text string
+	site      site
+}
+
+func (e event) String() string {
+	line := fmt.Sprintf("%9.3fs  %-3s %s", e.at.Seconds(), e.who, e.text)
+	if e.site != (site{}) {
+		line += " " + e.site.String()
+	}
+	return line + "\n"
+}
+
+// timeline is what has happened in a scenario until its test failed.
+type timeline struct {
+	start  time.Time
+	failed func() bool
+
+	mu     sync.Mutex
+	events []event
+}
+
+func (l *timeline) begin(failed func() bool) { l.start, l.failed = time.Now(), failed }
+
+func (l *timeline) add(e event) {
+	if l.failed() {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.events) == maxEvents {
+		l.events = l.events[1:]
+	}
+	e.at = time.Since(l.start)
+	l.events = append(l.events, e)
+}
+
+func (l *timeline) whole() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.format(func(int) bool { return true })
+}
+
+func (l *timeline) summary() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	suspects, shown, faults := l.suspects(), map[int]bool{}, 0
+	for i, e := range slices.Backward(l.events) {
+		if e.level == faultLevel && faults < shownFaults {
+			shown[i] = true
+			faults++
+		}
+		if slices.Contains(suspects, e.fault) {
+			for near := i - 2; near <= i+2; near++ {
+				shown[near] = true
+			}
+		}
+	}
+	return l.format(func(i int) bool { return shown[i] || i >= len(l.events)-shownEvents })
+}
+
+// suspects are the last faults that have led to a stale step, or else to a takeover.
+func (l *timeline) suspects() (faults []*injection) {
+	for _, level := range []eventLevel{staleLevel, takeoverLevel} {
+		for _, e := range slices.Backward(l.events) {
+			if e.level == level && len(faults) < shownSuspects && !slices.Contains(faults, e.fault) {
+				faults = append(faults, e.fault)
+			}
+		}
+	}
+	return faults
+}
+
+// format marks each line that follows hidden events.
+func (l *timeline) format(shown func(i int) bool) string {
+	var text strings.Builder
+	gap := "   "
+	for i, e := range l.events {
+		if !shown(i) {
+			gap = "..."
+			continue
+		}
+		text.WriteString(gap + e.String())
+		gap = "   "
+	}
+	return text.String()
+}

@@ -51,7 +51,7 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 	for _, warning := range times.warnings {
 		j.logger().Warn("the expression of a scheduled job may not mean what you expect", "job", name, "warning", warning)
 	}
-	j.lastDue = j.now()
+	j.lastDue, j.started = j.now(), j.clock.Mark()
 	j.planner = planner{times: times, catchUp: j.catchUp, upSince: j.lastDue, maxAttempts: int64(j.maxAttempts)}
 	j.store = store{client: c, job: name, ttl: recordTTL}
 	var leave func()
@@ -82,6 +82,10 @@ type job struct {
 
 	lastDue   time.Time // where the job begins if it has no record
 	otherSeen time.Time // when the record last showed another expression
+	reported  time.Time // the last time in a record that was reported as from the future
+
+	// When Run was called, and when the record's revision was first read. Marks stay right when the wall clock is set.
+	started, seen clock.Mark
 }
 
 func (j *job) validate() error {
@@ -117,7 +121,7 @@ func checkName(name string) error {
 // step reads the job's state, and then waits or queues for the lock.
 func (j *job) step(ctx context.Context) error {
 	if wait := j.skew.wait(j.clock.Now()); wait > 0 {
-		j.sleep(ctx, min(wait, j.store.renewEvery()))
+		j.sleep(ctx, min(wait, measureEvery, j.store.renewEvery()))
 	}
 	stored, err := j.load(ctx, j.group.looks)
 	switch {
@@ -125,12 +129,15 @@ func (j *job) step(ctx context.Context) error {
 		return j.queue(ctx)
 	case err != nil:
 		return err
+	case j.skew.wait(j.clock.Now()) > 0:
+		return j.rewrite(ctx, j.group.looks, stored)
 	case j.store.known.IsRunning():
 		return j.awaitRunner(ctx)
 	case j.store.known.IsRequested():
 		return j.queue(ctx)
 	case j.store.known.IsPaused():
-		return j.sleepUntil(ctx, j.now().Add(j.store.renewEvery()))
+		now := j.now()
+		return j.sleepUntil(ctx, now, now.Add(j.store.renewEvery()))
 	}
 	return j.awaitDue(ctx, stored)
 }
@@ -145,16 +152,20 @@ func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
 	if r.Claim, wake = j.standby.plan(r, j.planner.times, now, j.skew.lag == 0); !wake.After(now) {
 		return j.queue(ctx)
 	}
-	// Show a claim, a new expression, or that a time was skipped. With a lag, see if the clock is right again.
+	// Show a claim, a new expression, or that a time was skipped.
 	news := r.Claim != stored.Claim || r.Schedule != stored.Schedule || !stored.Next.After(now)
-	if r.Next.After(now) && (news || j.skew.lag > 0) {
+	_, measure := j.skew.nextMeasurement(r, j.clock.Date())
+	if r.Next.After(now) && (news || measure) {
 		if err := j.rewrite(ctx, j.group.looks, r); err != nil {
 			return err
 		}
 	}
 	// During a deployment, look more often: an instance that is about to stop may write last.
 	recheck := min(max(now.Sub(j.otherSeen), time.Minute), j.store.renewEvery())
-	return j.sleepUntil(ctx, now.Add(min(wake.Sub(now), recheck)))
+	if after, needed := j.skew.nextMeasurement(r, j.clock.Date()); needed {
+		recheck = min(recheck, after)
+	}
+	return j.sleepUntil(ctx, now, now.Add(min(wake.Sub(now), recheck)))
 }
 
 func (j *job) load(ctx context.Context, calls slots) (r jobrecord.Record, err error) {
@@ -165,15 +176,27 @@ func (j *job) load(ctx context.Context, calls slots) (r jobrecord.Record, err er
 	if err != nil {
 		return r, err
 	}
-	if r.Ahead(j.clock.Date()) > 0 && !r.Due.Equal(j.lastDue) {
-		j.report(time.Time{}, fmt.Errorf("%w: the job's record is from the future, so nothing runs until %s; raftlock job delete mends that",
-			ErrClock, later(r.Due, r.Changed).Format(time.RFC3339)))
+	j.reportIfAhead(r)
+	if r.Revision != j.planner.revision || !r.Due.Equal(j.lastDue) || j.planner.seen.IsZero() {
+		j.planner.revision, j.seen = r.Revision, j.clock.Mark()
 	}
+	j.planner.upSince, j.planner.seen = j.dateOf(j.started), j.dateOf(j.seen).Round(time.Second) // so that each step plans the same time
 	j.lastDue, j.planner.resumed = r.Due, j.store.known.Resumed(j.clock.Date())
 	if r.Schedule != j.planner.times.text {
 		j.otherSeen = j.now()
 	}
 	return r, nil
+}
+
+// reportIfAhead reports a record from the future once. Setting it back could repeat a due time.
+func (j *job) reportIfAhead(r jobrecord.Record) {
+	until := later(r.Due, r.Changed)
+	if r.Ahead(j.clock.Date()) == 0 || until.Equal(j.reported) {
+		return
+	}
+	j.reported = until
+	j.report(time.Time{}, fmt.Errorf("%w: the job's record is from the future, so nothing runs until %s; "+
+		"if all clocks are right, raftlock job delete restarts the job, but due times that ran early then run again", ErrClock, until.Format(time.RFC3339)))
 }
 
 // rewrite saves a record with its revision unchanged. That needs no lock, because any record of
@@ -186,6 +209,7 @@ func (j *job) rewrite(ctx context.Context, calls slots, r jobrecord.Record) erro
 	if warning := j.skew.measure(sent, j.store.known.Record().Written, j.clock.Now()); warning != nil {
 		j.report(time.Time{}, warning)
 	}
+	j.reportIfAhead(j.store.known.Record())
 	return nil
 }
 
@@ -236,13 +260,16 @@ func (j *job) logger() *slog.Logger {
 // now has no monotonic reading, because due times follow the wall clock.
 func (j *job) now() time.Time { return j.clock.Date().Round(0).Add(-j.skew.lag) }
 
+// dateOf returns the time of a mark by the wall clock as it is set now.
+func (j *job) dateOf(m clock.Mark) time.Time { return j.clock.Date().Round(0).Add(-j.clock.Since(m)) }
+
 // sleepUntil reads the clock every minute: a timer misses a suspend, and a clock that is set.
-// It ends early if a control may have changed.
-func (j *job) sleepUntil(ctx context.Context, t time.Time) error {
+// It ends early if a control may have changed, or if the clock was set back since the sleep was planned.
+func (j *job) sleepUntil(ctx context.Context, planned, t time.Time) error {
 	timer := j.clock.NewTimer(time.Minute)
 	defer timer.Stop()
-	for ctx.Err() == nil && j.now().Before(t) {
-		timer.Reset(min(t.Sub(j.now()), time.Minute))
+	for last, now := planned, j.now(); ctx.Err() == nil && now.Before(t) && !now.Before(last); last, now = now, j.now() {
+		timer.Reset(min(t.Sub(now), time.Minute))
 		select {
 		case <-timer.C:
 		case <-ctx.Done():

@@ -23,10 +23,14 @@ type planner struct {
 	resumed time.Time // when the last pause ended
 	// maxAttempts is 0 if there is no limit.
 	maxAttempts int64
+	// seen is when this instance first read the record of that revision.
+	seen     time.Time
+	revision int64
 }
 
 // plan returns the due time of the next run, and when to start it.
 func (p planner) plan(r jobrecord.Record, now time.Time) (due, at time.Time) {
+	r = p.clamp(r)
 	next := p.times.next(later(r.Due, r.Changed))
 	switch {
 	case r.State == jobrecord.Started && (later(now, r.RetryAt).Before(next) || r.Interruptions < maxInterruptions):
@@ -42,6 +46,24 @@ func (p planner) plan(r jobrecord.Record, now time.Time) (due, at time.Time) {
 		due = p.times.next(now)
 	}
 	return due, due
+}
+
+// clamp corrects the end of a run that was recorded by a clock that was ahead: the run has ended
+// before its record was seen. The due time stays, so none is repeated.
+func (p planner) clamp(r jobrecord.Record) jobrecord.Record {
+	if p.seen.IsZero() || r.Revision != p.revision {
+		return r
+	}
+	atMost := func(t, limit time.Time) time.Time {
+		if t.Sub(limit) > jobrecord.ClockTolerance {
+			return limit
+		}
+		return t
+	}
+	ended := later(p.seen, r.Due)
+	pause := backoff(max(0, r.Failures+r.Interruptions-1), time.Second, longestBackoff)
+	r.SucceededAt, r.FailedAt, r.RetryAt = atMost(r.SucceededAt, ended), atMost(r.FailedAt, ended), atMost(r.RetryAt, ended.Add(pause))
+	return r
 }
 
 // adopt returns the record with this instance's expression. A new expression has missed

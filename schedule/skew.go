@@ -7,8 +7,12 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// maxLag bounds the delay of a start, because it may be the leader's clock that is wrong.
-const maxLag = 5 * time.Minute
+const (
+	// maxLag bounds the delay of a start, because it may be the leader's clock that is wrong.
+	maxLag = 5 * time.Minute
+	// measureEvery is how often an instance reads the leader's clock while a difference holds its job up.
+	measureEvery = 15 * time.Second
+)
 
 // skew holds an instance back while its clock is ahead of the leader's. Instances with a right
 // clock then come first.
@@ -35,3 +39,12 @@ func (s *skew) measure(sent, written, now time.Time) error {
 
 // wait is positive while nothing may start.
 func (s *skew) wait(now time.Time) time.Duration { return s.until.Sub(now) }
+
+// nextMeasurement returns how soon the leader's clock must be read again, if the run at r.Next depends on it.
+// date is this instance's wall clock.
+func (s *skew) nextMeasurement(r jobrecord.Record, date time.Time) (_ time.Duration, needed bool) {
+	if later(r.Due, r.Changed).Sub(date) > jobrecord.ClockTolerance && r.Ahead(date) == 0 {
+		return measureEvery, true // either this instance is behind, or the leader was ahead at the last write
+	}
+	return max(r.Next.Sub(date), measureEvery), s.lag > 0
+}

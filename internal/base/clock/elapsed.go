@@ -50,7 +50,7 @@ func (c Clock) CountSleep(m Mark) (Mark, time.Duration) {
 // machine sleeps. Use it for instants that other machines read.
 func (c Clock) Date() time.Time {
 	if c.warp != nil {
-		return c.Now().Add(c.warp.sleptSoFar())
+		return c.warp.date()
 	}
 	return time.Now()
 }

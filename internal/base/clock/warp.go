@@ -21,6 +21,7 @@ type Warp struct {
 		real   time.Time     // of the last change, by package time; of the pause while it lasts
 		own    time.Time     // the same instant by this clock
 		slept  time.Duration // in pauses that ended with Wake
+		step   time.Duration // of the wall clock alone
 		timers map[*warpTimer]struct{}
 	}
 }
@@ -53,6 +54,13 @@ func (w *Warp) SkewRate(ppm float64) {
 	w.settle()
 	w.mu.rate = 1 + ppm/1e6
 	w.reschedule()
+}
+
+// Step sets the wall clock forward by d, or back if d is negative. Only Date shows that.
+func (w *Warp) Step(d time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.step += d
 }
 
 // Pause stops the clock: Now stands still and no timer fires. It ends with
@@ -180,6 +188,12 @@ func (w *Warp) at(real time.Time) time.Time {
 		return w.mu.own
 	}
 	return w.mu.own.Add(w.scale(real.Sub(w.mu.real)))
+}
+
+func (w *Warp) date() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.nowLocked().Add(w.mu.slept + w.mu.step)
 }
 
 func (w *Warp) sleptSoFar() time.Duration {

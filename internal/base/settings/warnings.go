@@ -3,11 +3,16 @@ package settings
 import (
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/raftlock/raftlock/internal/base/parse"
 )
+
+// trailingComment matches a value with a # after white space, or in place of the value. As in a
+// shell, a # inside the value's quotes begins no comment.
+var trailingComment = regexp.MustCompile(`^\s*(("[^"]*"|'[^']*'|[^"'\s]).*[ \t]#|#\s)`)
 
 // Warnings names the variables that probably do not mean what their author has meant. It shows no values.
 func Warnings() (warnings []string) {
@@ -21,6 +26,9 @@ func Warnings() (warnings []string) {
 		case !found:
 		case name != meant.Variable():
 			warnings = append(warnings, fmt.Sprintf("the variable %q is unknown, and has no effect: did you mean %s?", name, meant.Variable()))
+		case meant.Name != "secret" && meant.Name != "lock" && trailingComment.MatchString(value): // a secret may have comments, and the command sets the lock
+			warnings = append(warnings, name+` ends in a "# comment", which counts as part of its value: env files of Docker and systemd need comments on their own lines. `+
+				"If the value is meant, or a member already has data under it, put it in quotes")
 		case meant.Path && (value != parse.Unquote(value) || value[0] == '~') && exists(value):
 			warnings = append(warnings, name+" is taken literally, with its quotes, spaces or ~, because such a path exists: move it to where it belongs")
 		}

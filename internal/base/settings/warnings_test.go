@@ -21,3 +21,21 @@ func TestWarningsNameWhatWasMeant(t *testing.T) {
 		})
 	}
 }
+
+func TestTrailingCommentCausesAWarning(t *testing.T) {
+	for entry, want := range map[string]bool{
+		"DATA_DIR=/hunter2  # the volume": true, `DATA_DIR="/hunter2" # the volume`: true, "CA=hunter2\t#ours\r": true,
+		"NAME=a # hunter2": true, "CLUSTER_NAME='hunter2' # not 'b'": true, "ZONE= # hunter2": true, "VOTERS=3 # or 5": true,
+		"DATA_DIR=/disk#2": false, `DATA_DIR="/disk #2"`: false, "NAME='web #2'": false, "NAME=#2": false,
+		"SECRET=hunter2 # new": false, "LOCK=order #2": false, "MY_OWN_THING=a # b": false,
+	} {
+		t.Run(entry, func(t *testing.T) {
+			name, value, _ := strings.Cut(prefix+entry, "=")
+			t.Setenv(name, value)
+			said := strings.Join(Warnings(), "\n")
+			if strings.Contains(said, name+` ends in a "# comment"`) != want || strings.Contains(said, "hunter2") {
+				t.Errorf("the warnings are %q; want one of a comment: %v", said, want)
+			}
+		})
+	}
+}

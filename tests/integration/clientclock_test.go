@@ -32,6 +32,24 @@ func TestOnceAfterASuspend(t *testing.T) {
 	})
 }
 
+func TestWaitingWorkNoticesASuspendWithinAThirdOfItsTTL(t *testing.T) {
+	eachMachine(t, func(t *testing.T, _ *testcluster.Cluster, cl, _ *testcluster.Client) {
+		const ttl, before, asleep = 9 * time.Second, 100 * time.Millisecond, 12 * time.Second
+		err := client.Do(t.Context(), cl, "a", func(ctx context.Context, _ int64) error {
+			wakes := time.Now().Add(before + asleep)
+			time.AfterFunc(before, func() { suspend(cl, asleep) })
+			<-ctx.Done()
+			if late := time.Since(wakes); late > ttl/3 {
+				t.Errorf("the work has ended %v after the suspend", late)
+			}
+			return ctx.Err()
+		}, client.WithTTL(ttl))
+		if !errors.Is(err, client.ErrLockLost) {
+			t.Errorf("Do has returned %v", err)
+		}
+	})
+}
+
 // A test's deadlines are in package time, however far a machine's clock has moved from that.
 func TestDeadlineOnAMachineWhoseClockIsOff(t *testing.T) {
 	for _, name := range []string{"behind", "ahead"} {

@@ -15,13 +15,15 @@ type baseline struct {
 	hasJoin       bool
 	// hasRecovery: it has live recoveries, and job controls and histories.
 	hasRecovery bool
+	// hasGroups: it has the packages group and mutex.
+	hasGroups bool
 }
 
 var baselines = []baseline{
 	{
 		commit:        "f3fc9f5c",
 		examples:      []string{"examples", "internal/certs", "internal/certtest", "internal/testport", "README.md", "docs/recipes.md"},
-		laterCommands: []string{"secret", "cert", "cron", "jobs", "job", "init"},
+		laterCommands: []string{"secret", "cert", "cron", "jobs", "job", "init", "groups"},
 	},
 	{
 		commit: "1b52ace3",
@@ -30,7 +32,7 @@ var baselines = []baseline{
 			":!internal/*_test.go",
 			":!examples/nightly/main_test.go", // it needs the release's own server packages, so this example is only compiled
 		},
-		laterCommands: []string{"job"},
+		laterCommands: []string{"job", "groups"},
 		hasJoin:       true,
 	},
 	{
@@ -39,8 +41,19 @@ var baselines = []baseline{
 			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/recipes.md",
 			":!internal/*_test.go", ":!examples/nightly/main_test.go",
 		},
+		laterCommands: []string{"groups"},
+		hasJoin:       true,
+		hasRecovery:   true,
+	},
+	{
+		commit: "4eb2a16a",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/recipes.md",
+			":!internal/*_test.go", ":!examples/nightly/*_test.go",
+		},
 		hasJoin:     true,
 		hasRecovery: true,
+		hasGroups:   true,
 	},
 }
 

@@ -62,6 +62,11 @@ var scenarios = []scenario{
 	{3, "job resume", "raftlock job resume report"},
 	{3, "job next", "raftlock job next @daily"},
 	{3, "job unknown", "raftlock job pause unknown"},
+	{3, "groups", `hold="raftlock lock --metadata raftlock_group=1"
+		$hold shop --metadata raftlock_instance=a,raftlock_lead=true -- \
+		$hold shop:group:instance:AAAAAAAAAAAAAAAA --metadata raftlock_instance=a,raftlock_list=x,raftlock_items=2 -- \
+		$hold shop:group:instance:BBBBBBBBBBBBBBBB --metadata raftlock_instance=b,raftlock_list=y,raftlock_items=2 -- \
+		$hold shop:group:item:0 --metadata raftlock_instance=gone -- raftlock groups --json`},
 	{3, "init without pause", "raftlock init"},
 	{3, "release refused", "raftlock release late/4 --client-id other --token 1"},
 	{3, "release forced", "raftlock release late/4 --force"},

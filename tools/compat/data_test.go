@@ -78,11 +78,28 @@ func TestRecoveryData(t *testing.T) {
 	})
 }
 
+func TestGroupData(t *testing.T) {
+	program := buildDataset(t, checkout)
+	forEachBaseline(t, func(t *testing.T, b baseline) {
+		if !b.hasGroups {
+			t.Skip("this release has no groups")
+		}
+		fixture := b.fixture("groups.zip")
+		if *record && !exists(fixture) {
+			recordJoinData(t, fixture, b.commit, "write-groups")
+		}
+		const want = "9 locks, 2 instances, 4 items, leader web-1"
+		if got := run(t, unpack(t, fixture), program, "verify-groups", "."); got != want {
+			t.Errorf("the cluster has %s, want %s", got, want)
+		}
+	})
+}
+
 // buildDataset compiles testdata/dataset against a source tree.
 func buildDataset(t *testing.T, tree string) string {
 	dir, err := filepath.Abs("testdata/dataset")
 	check(t, err)
-	needs := map[string]string{"join.go": "schedule", "recovery.go": "internal/jobrecord/control.go"} // these came with the features
+	needs := map[string]string{"join.go": "schedule", "recovery.go": "internal/jobrecord/control.go", "groups.go": "group"} // these came with the features
 	files := slices.DeleteFunc(glob(t, dir, "*.go"), func(file string) bool { return !exists(filepath.Join(tree, needs[filepath.Base(file)])) })
 	return build(t, tree, "dataset", files...)
 }

@@ -22,6 +22,7 @@ func samples(*testing.T) map[string][]byte {
 	for name, value := range map[string]any{
 		"message-report": Message{
 			From: from, ClusterName: "billing", Process: autopilot.Process{ID: 1<<63 + 5, Age: time.Hour}, Leader: "web-2.test:7101", Roster: 9, Ready: true,
+			Repeats: 1,
 		},
 		"message-tunnel":  Message{From: from, ClusterName: "billing", Tunnel: true},
 		"message-backup":  Message{From: from, ClusterName: "billing", Backup: true},

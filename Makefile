@@ -165,7 +165,7 @@ release: ## write archives, SBOMs and checksums for TARGETS to bin/release
 .PHONY: compat
 compat: ## check that each release's API, flags, exit codes, JSON, examples and data still work
 	$(GO) vet $(TOOLS)/compat/testdata/dataset/*.go
-	$(GO) -C $(TOOLS) test -count=1 ./compat
+	$(GO) -C $(TOOLS) test -count=1 -timeout 30m ./compat
 
 .PHONY: compat-record
 compat-record: ## write the fixtures of make compat from the old commits (needs the git history)

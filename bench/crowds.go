@@ -11,13 +11,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// callersPerClient makes 100 clients of 4 000 callers.
-const callersPerClient = 40
+const (
+	mostClients      = 256 // of a fleet; each has six connections
+	callersPerClient = 40  // on the hot lock
+)
 
 // startHTTP makes the pairs of an overload at a follower's APIHandler. No connection lies between:
 // the senders would run on other machines.
@@ -68,10 +69,21 @@ func post(ctx context.Context, api http.Handler, path, body string) ([]byte, err
 	return a.Bytes(), nil
 }
 
-// startSmallClients spreads the callers of an overload over many remote clients. It takes half of
-// the callers: the clients share the processors with the members, and each has six connections.
-func startSmallClients(ctx context.Context, in *instance) error {
-	in.callers = max(1, in.callers/2)
+// startFleet gives each worker a remote client of its own. Beyond mostClients, workers share them.
+func startFleet(ctx context.Context, in *instance) error {
+	return startClients(ctx, in, min(in.workers, mostClients))
+}
+
+// startHotLock takes a quarter of the callers. They all want one lock.
+func startHotLock(ctx context.Context, in *instance) error {
+	in.callers = max(1, in.callers/4)
+	in.holdAs = func(ctx context.Context, caller int, _ string) (releaseFunc, error) {
+		return holdWith(ctx, in.of(caller).client, "hot")
+	}
+	return startClients(ctx, in, max(1, in.callers/callersPerClient))
+}
+
+func startClients(ctx context.Context, in *instance, n int) error {
 	shared := secret.New()
 	cluster, err := startJoinedWith(ctx, in, shared)
 	if err != nil {
@@ -81,36 +93,29 @@ func startSmallClients(ctx context.Context, in *instance) error {
 	for _, m := range cluster {
 		addrs = append(addrs, m.PeerAddr())
 	}
-	clients := make([]client.Client, max(1, in.callers/callersPerClient))
-	for i := range clients {
-		if err := dialJoined(in, addrs, shared); err != nil {
+	connect := throughDo(func(ctx context.Context, one *instance) error {
+		if err := dialJoined(one, addrs, shared); err != nil {
 			return err
 		}
-		clients[i] = in.client
+		return doNothing(one.client)(ctx, "first")
+	})
+	for range n {
+		one := new(instance)
+		in.fleet = append(in.fleet, one)
+		in.onClose(one.close)
+		if err := connect(ctx, one); err != nil {
+			return err
+		}
 	}
-	for range 3 { // a client makes some of its connections only when it is used
-		for _, c := range clients {
-			if err := doNothing(c)(ctx, "first"); err != nil {
+	for range 2 { // a client makes some of its connections only when it is used
+		sleepUntil(ctx, time.Now().Add(time.Second/2))
+		for _, one := range in.fleet {
+			if err := one.do(ctx, "first"); err != nil {
 				return err
 			}
 		}
-		sleepUntil(ctx, time.Now().Add(time.Second))
 	}
-	in.holdAs = func(ctx context.Context, caller int, lock string) (releaseFunc, error) {
-		return holdWith(ctx, clients[caller%len(clients)], lock)
-	}
-	return nil
-}
-
-// startHotLock is startSmallClients with a quarter of the callers, which all want one lock.
-func startHotLock(ctx context.Context, in *instance) error {
-	in.callers /= 2
-	if err := startSmallClients(ctx, in); err != nil {
-		return err
-	}
-	spread := in.holdAs
-	in.holdAs = func(ctx context.Context, caller int, _ string) (releaseFunc, error) {
-		return spread(ctx, caller, "hot")
-	}
+	first := in.fleet[0]
+	in.client, in.acquire, in.do = first.client, first.acquire, first.do
 	return nil
 }

@@ -116,7 +116,7 @@ func (l load) work(ctx context.Context, in *instance, worker int, end time.Time)
 		lock = sharedLock
 	}
 	for now := time.Now(); len(took) == 0 || now.Before(end); {
-		if err := l.step(ctx, in, lock, prefix+strconv.FormatInt(int64(len(took)), 16)); err != nil {
+		if err := l.step(ctx, in.of(worker), lock, prefix+strconv.FormatInt(int64(len(took)), 16)); err != nil {
 			return nil, err
 		}
 		step := time.Since(now)

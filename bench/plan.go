@@ -107,18 +107,18 @@ func (p plan) turn(s system, round int) *turn {
 	}
 	if p.measures(s, rates) {
 		for _, l := range append(p.loads(), fewWaiters, manyWaiters, leaderKill) {
-			if duration := p.timeFor(s, l, round); duration > 0 && !t.has(l) {
-				add(l, duration)
+			if p.includes(s, l) && !t.has(l) {
+				add(l, p.duration)
 			}
 		}
-	} else if p.measures(s, longOverload) {
+	} else if s.isIn(longOverload) && (p.measures(s, shortOverload) || p.measures(s, longOverload)) {
 		add(p.headline(), p.duration) // the overload is compared with this rate
 	}
 	if round == 0 {
 		t.Names = p.names
 	}
 	for _, part := range overloads {
-		if p.measures(s, part) && p.callers > 0 && (s.family != "etcd" || round == 0) { // no ratio needs etcd
+		if p.measures(s, part) && p.callers > 0 {
 			add(p.overload(part), p.overloadFor)
 		}
 	}
@@ -132,23 +132,18 @@ func (p plan) measures(s system, part part) bool {
 	return slices.Contains(p.parts, part) && s.isIn(part)
 }
 
-// timeFor says how long a load of the rates is measured, or 0. Most of the time goes to the targets.
-func (p plan) timeFor(s system, l load, round int) time.Duration {
+// includes reports whether a load of the rates is measured. All get the same time, in every round.
+func (p plan) includes(s system, l load) bool {
 	wanted := p.only
 	if wanted == nil {
 		wanted = targets
 	}
 	switch {
 	case l == manyWaiters && p.roundTrip > 0: // one step of each would take minutes
-		return 0
+		return false
 	case slices.Contains(cellsOf(wanted), cell{s.original(), l}):
-		return p.duration
-	case p.only != nil || s.commit != "" && s.twinOf == "" || !slices.Contains(p.loads(), l):
-		return 0
-	case p.against != "" || p.roundTrip > 0:
-		return p.duration
-	case round%2 == 1:
-		return 0
+		return true
 	}
-	return p.duration / 5
+	isBaseline := s.commit != "" && s.twinOf == ""
+	return p.only == nil && !isBaseline && slices.Contains(p.loads(), l)
 }

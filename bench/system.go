@@ -58,9 +58,9 @@ func (s system) isIn(p part) bool { return slices.Contains(s.parts, p) || s.part
 var systems = []system{
 	{name: "join", label: "raftlock Do, Join, leader", family: "join", dashes: "8 4", start: throughDo(inProcess(startJoined, atLeader)), parts: ratesAndOverloads},
 	{name: "join-follower", label: "raftlock Do, Join, follower", family: "join", dashes: "10 3 2 3", start: throughDo(inProcess(startJoined, atFollower)), parts: ratesAndOverloads},
+	{name: "join-fleet", label: "raftlock Do, Join, fleet", family: "join", start: startFleet, parts: ratesAndOverloads},
 	{name: "join-remote", label: "raftlock Do, Join, remote", start: throughDo(startJoinedRemote), parts: overloads},
 	{name: "join-http", label: "raftlock HTTP, Join, follower", start: startHTTP, parts: []part{shortOverload}},
-	{name: "join-small", label: "raftlock Do, Join, half of the callers, 40 to a client", start: startSmallClients, parts: []part{shortOverload}},
 	{name: "join-hot", label: "raftlock Do, Join, a quarter of them, on one lock", start: startHotLock, parts: []part{shortOverload}},
 	{name: "join-five", label: "raftlock Do, Join, five instances", parts: []part{silence}},
 	{name: "keep", label: "raftlock Keep, Join", parts: []part{keep}},
@@ -75,7 +75,7 @@ var systems = []system{
 	{name: "redis", label: "Redis", family: "redis", program: redisServer, start: startRedis, parts: append([]part{keep}, ratesAndOverloads...)},
 	{name: "redis-pipelined", label: "Redis pipelined", family: "redis", dashes: "2 3", program: redisServer, start: startRedisPipelined},
 	{name: "hashicorp", label: "hashicorp/raft in process", family: "hashicorp", dashes: "8 4", start: startHashicorp},
-	{name: "etcd", label: "etcd in process", family: "etcd", dashes: "8 4", start: startEtcd, parts: ratesAndOverloads},
+	{name: "etcd", label: "etcd in process", family: "etcd", dashes: "8 4", start: startEtcd},
 	{name: "etcd-remote", label: "etcd remote", family: "etcd", start: startEtcdRemote, processes: &processes{serveEtcd, dialEtcd}},
 }
 
@@ -127,6 +127,7 @@ type instance struct {
 	do       func(ctx context.Context, lock string) error // if set, it makes the pairs, and waits for the lock
 	client   client.Client                                // nil in other systems than raftlock
 	childCPU func(context.Context) (time.Duration, error) // nil without a child process
+	fleet    []*instance                                  // if set, the workers are spread over these clients
 	closers  []func() error
 }
 
@@ -138,6 +139,14 @@ func withInstance(dir string, roundTrip time.Duration, use func(*instance) error
 	}
 	defer syscall.Sync() // the next system must not pay for these writes
 	return errors.Join(use(in), in.close(), os.RemoveAll(in.dir))
+}
+
+// of returns the instance that a worker calls.
+func (in *instance) of(worker int) *instance {
+	if in.fleet == nil {
+		return in
+	}
+	return in.fleet[worker%len(in.fleet)]
 }
 
 // pair acquires a lock and releases it.
@@ -160,7 +169,7 @@ func (in *instance) hold(ctx context.Context, caller int, lock string) (releaseF
 	case in.client == nil:
 		return in.acquire(ctx, lock, lock)
 	}
-	return holdWith(ctx, in.client, lock)
+	return holdWith(ctx, in.of(caller).client, lock)
 }
 
 func holdWith(ctx context.Context, c client.Client, lock string) (releaseFunc, error) {

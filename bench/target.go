@@ -29,6 +29,7 @@ var targets = []target{
 	{"join-follower", "Do, Join to InitialCluster, follower", ofPairs("join-follower", "do-follower", []int{256}, 0.74)},
 	{"do", "Do to raw, in process", ofPairs("do", "leader", []int{64, 256, 1024}, 0.7, 0.7, 0.7)},
 	{"redis", "remote Do to Redis", ofPairs("do-remote", "redis", []int{64, 256, 1024}, 1, 1.3, 1.5)},
+	{"fleet", "a client for each worker, to Redis", ofPairs("join-fleet", "redis", []int{256}, 0.6)},
 	{"follower", "raw, follower to leader", ofPairs("follower", "leader", []int{256, 1024}, 0.65, 0.65)},
 	{"baseline", "raw, to commit " + baseline, ofPairs("leader", "baseline", []int{1, 64}, 1, 1)},
 	{"hand-overs", "hand-overs/s, remote Do, to 16 waiters", []ratio{{cell{"do-remote", manyWaiters}, cell{"do-remote", fewWaiters}, 0.9}}},

@@ -128,6 +128,14 @@ func (s nodeBackend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAd
 	return atNode(s, "GetBackoffAdvice", func(b backend.Backend) (*client.BackoffAdvice, error) { return b.GetBackoffAdvice(ctx, req) })
 }
 
+// BeginBurst returns the end for the same node, which may be replaced meanwhile.
+func (s nodeBackend) BeginBurst() (end func()) {
+	if seat := s.in.currentSeat(); seat.serves() {
+		return seat.locks.BeginBurst()
+	}
+	return func() {}
+}
+
 // SetRetryPolicy applies to later seats. The first service sets it before the first seat.
 func (s nodeBackend) SetRetryPolicy(policy client.RetryPolicy) {
 	s.in.update(func(k *knowledge) { k.policy = policy })

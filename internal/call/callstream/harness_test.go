@@ -44,7 +44,7 @@ func withLink(t *testing.T, test func(*testing.T, *link)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &link{t: t, grpc: grpc.NewServer(grpc.WaitForHandlers(true)), leave: make(chan struct{}), proceed: make(chan struct{})}
-		l.server.Bursts = l
+		l.server.Member = l
 		pb.RegisterCallsServer(l.grpc, l)
 		listener := bufconn.Listen(64 << 10)
 		go func() { _ = l.grpc.Serve(listener) }() // until Stop
@@ -79,11 +79,12 @@ func (l *link) Open(wire pb.Calls_OpenServer) error {
 
 func (l *link) Headers() (cluster, leader string) { return "cluster", "leader" }
 
-func (l *link) BeginBurst() { l.bursts.Add(1) }
-
-func (l *link) EndBurst() {
-	l.bursts.Add(-1)
-	l.ends.Add(1)
+func (l *link) BeginBurst() func() {
+	l.bursts.Add(1)
+	return func() {
+		l.bursts.Add(-1)
+		l.ends.Add(1)
+	}
 }
 
 // Call grants the version that the request names.

@@ -42,17 +42,17 @@ type Handler interface {
 	Headers() (cluster, leader string)
 }
 
-// Bursts is told when the calls of a message begin to start, and when all have started.
-// Bursts may overlap. The methods must not block.
-type Bursts interface {
-	BeginBurst()
-	EndBurst()
+// Member is the part of backend.Backend that concerns all streams. Its methods must not block.
+type Member interface {
+	// BeginBurst is called when the calls of a message begin to start, and end when all have started.
+	// Bursts may overlap.
+	BeginBurst() (end func())
 }
 
 // Server is the member's end of all streams.
 type Server struct {
 	Clock  clock.Clock
-	Bursts Bursts // may be nil
+	Member Member
 	// CountCalls, unless it is nil, counts the memory of n calls for the stream with this context.
 	// A negative n counts it out. A worker counts as a call, and so does a full message of replies.
 	// False declines the call of a new worker; that worker is counted out, too.
@@ -211,12 +211,9 @@ func (x *session) read() error {
 
 // dispatch starts the calls of a message, as one burst.
 func (x *session) dispatch(frame *pb.Requests) error {
-	starting := new(atomic.Int64) // workers that were woken and do not run yet, and this function
-	starting.Add(1)
-	if x.server.Bursts != nil {
-		x.server.Bursts.BeginBurst()
-	}
-	defer x.started(starting)
+	b := &burst{end: x.server.Member.BeginBurst()}
+	b.starting.Add(1)
+	defer b.started()
 	const atOnce = 32 // under one lock
 	var requestRoom [atOnce]Request
 	var workerRoom [atOnce]*worker
@@ -232,9 +229,9 @@ func (x *session) dispatch(frame *pb.Requests) error {
 			return violation{d.err}
 		}
 		workers, err := x.take(requests, workerRoom[:0])
-		starting.Add(int64(len(workers)))
+		b.starting.Add(int64(len(workers)))
 		for _, w := range workers {
-			w.next <- starting
+			w.next <- b
 		}
 		if err != nil {
 			return err
@@ -243,11 +240,17 @@ func (x *session) dispatch(frame *pb.Requests) error {
 	return nil
 }
 
-// started ends a burst when its last worker runs. Each message has its own count. Otherwise a
-// busy stream's burst need never end, and the calls of all clients would wait for the next tick.
-func (x *session) started(starting *atomic.Int64) {
-	if starting.Add(-1) == 0 && x.server.Bursts != nil {
-		x.server.Bursts.EndBurst()
+// burst is the calls of one message. If messages shared one, a busy stream's burst need never
+// end, and the calls of all clients would wait for the next tick.
+type burst struct {
+	starting atomic.Int64 // workers that were woken and do not run yet, and dispatch
+	end      func()
+}
+
+// started ends a burst when its last worker runs.
+func (b *burst) started() {
+	if b.starting.Add(-1) == 0 {
+		b.end()
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -19,7 +18,7 @@ var errDeadline = fmt.Errorf("%w: %w", callctx.ErrConnectionLost, context.Deadli
 // timer until a call ends by them.
 type worker struct {
 	session *session
-	next    chan *atomic.Int64 // has the count of a burst when req is set; closed to end the worker
+	next    chan *burst // has a burst when req is set; closed to end the worker
 
 	// Others read these only while the worker is busy, under the session's lock.
 	req    Request
@@ -66,12 +65,12 @@ func (x *session) worker() *worker {
 		x.countWorker(-1)
 		return nil
 	}
-	w := &worker{session: x, next: make(chan *atomic.Int64, 1)}
+	w := &worker{session: x, next: make(chan *burst, 1)}
 	w.renew()
 	x.working.Go(func() {
 		defer x.countWorker(-1)
-		for starting := range w.next {
-			x.started(starting)
+		for b := range w.next {
+			b.started()
 			if reply := x.call(w); !x.finish(w, &reply) {
 				return
 			}

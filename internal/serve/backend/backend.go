@@ -28,6 +28,10 @@ type Backend interface {
 	// DefaultTTL and DefaultWait apply to a request that gives none.
 	DefaultTTL() time.Duration
 	DefaultWait() time.Duration
+
+	// BeginBurst says that many calls are about to come, so that they can share a log entry. Call end
+	// when they have started. Nothing in between may block.
+	BeginBurst() (end func())
 }
 
 // Caller is for whom a call is made. The zero value is the host program, which has no limits.

@@ -69,6 +69,9 @@ func (p Proxy) DefaultTTL() time.Duration { return p.TTL }
 // DefaultWait returns Wait.
 func (p Proxy) DefaultWait() time.Duration { return p.Wait }
 
+// BeginBurst does nothing, because the client gathers its calls itself.
+func (Proxy) BeginBurst() (end func()) { return func() {} }
+
 // SetRetryPolicy does nothing, because the host program shares the client.
 func (Proxy) SetRetryPolicy(client.RetryPolicy) {}
 

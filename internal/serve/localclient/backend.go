@@ -70,9 +70,11 @@ func (c *Backend) DefaultWait() time.Duration { return c.member.cfg.Limits.Defau
 // DefaultTTL is the member's, for a server that tells it to its callers.
 func (c *Backend) DefaultTTL() time.Duration { return c.member.cfg.Limits.DefaultTTL }
 
-// BeginBurst and EndBurst are those of the loop, for a server that gets many calls at once.
-func (c *Backend) BeginBurst() { c.member.loop.BeginBurst() }
-func (c *Backend) EndBurst()   { c.member.loop.EndBurst() }
+// BeginBurst implements backend.Backend.
+func (c *Backend) BeginBurst() (end func()) {
+	c.member.loop.BeginBurst()
+	return c.member.loop.EndBurst
+}
 
 // SetRetryPolicy governs the repeats of calls made from now on.
 func (c *Backend) SetRetryPolicy(policy client.RetryPolicy) {

@@ -23,9 +23,8 @@ import (
 // unary interceptors do not see these calls. The gate does. Drain the service before
 // GracefulStop, which waits for streams.
 func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
-	f := &streams{service: s, server: callstream.Server{Clock: s.clock}}
+	f := &streams{service: s, server: callstream.Server{Clock: s.clock, Member: s.cfg.Backend}}
 	f.server.CountCalls = func(stream context.Context, n int64) bool { return connlimit.Of(stream).CountCalls(n) }
-	f.server.Bursts, _ = s.cfg.Backend.(callstream.Bursts)
 	name := pb.RaftLock_ServiceDesc.ServiceName
 	f.methods = [...]streamMethod{
 		callstream.Acquire:  {pb.RaftLock_Acquire_FullMethodName, s.counter(name, "Acquire")},

@@ -78,10 +78,13 @@ func (c *Client) findSuccessor(ctx context.Context, e *endpoint, l lane, found c
 	others := slices.DeleteFunc(c.pool.others(e, l), func(other *endpoint) bool { return !other.ready(l) })
 	for _, other := range others {
 		pings.Go(func() {
+			asked := c.clock.Now()
 			for !c.serves(ctx, other, l) || other.leaderNamed() == old || other.leaderNamed() == "" {
-				if !c.clock.Sleep(ctx, doubtAfter) {
+				// A slow answer may mean an overload, which the pings of many clients would feed.
+				if !c.clock.Sleep(ctx, max(doubtAfter, 2*c.clock.Now().Sub(asked))) {
 					return
 				}
+				asked = c.clock.Now()
 			}
 			select {
 			case found <- other:

@@ -529,7 +529,7 @@ func allowedOnStream(t *testing.T, conn *grpc.ClientConn, method, lock string) b
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	stream := callstream.Open(ctx, conn, func(string, string) error { return nil })
+	stream := callstream.Open(ctx, conn, func(*pb.Replies) error { return nil })
 	ticker := time.NewTicker(time.Millisecond)
 	defer ticker.Stop()
 	for !stream.IsOpen() {

@@ -139,7 +139,13 @@ type Replies struct {
 	// that tag is in this message, or follows.
 	Waited []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
 	// The member's version, in its first message.
-	Version       uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	Version uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
+	// How many streams the member serves at this port, or 0 if it does not tell. Each client
+	// should take only its share of the member's capacity for granted. Version 2.
+	Clients uint32 `protobuf:"varint,8,opt,name=clients,proto3" json:"clients,omitempty"`
+	// The member has a standing queue of acquires. Keep fewer of them open. RaftLock has the
+	// header raftlock-overloaded with the value 1 for that. Version 2.
+	Overloaded    bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +229,20 @@ func (x *Replies) GetVersion() uint32 {
 	return 0
 }
 
+func (x *Replies) GetClients() uint32 {
+	if x != nil {
+		return x.Clients
+	}
+	return 0
+}
+
+func (x *Replies) GetOverloaded() bool {
+	if x != nil {
+		return x.Overloaded
+	}
+	return false
+}
+
 var File_pb_stream_proto protoreflect.FileDescriptor
 
 const file_pb_stream_proto_rawDesc = "" +
@@ -232,7 +252,7 @@ const file_pb_stream_proto_rawDesc = "" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05asker\x18\x03 \x01(\x04R\x05asker\x12\x18\n" +
-	"\aversion\x18\x04 \x01(\rR\aversion\"\xaf\x01\n" +
+	"\aversion\x18\x04 \x01(\rR\aversion\"\xe9\x01\n" +
 	"\aReplies\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\tR\acluster\x12\x16\n" +
@@ -240,7 +260,11 @@ const file_pb_stream_proto_rawDesc = "" +
 	"\x04last\x18\x04 \x01(\bR\x04last\x12\x16\n" +
 	"\x06number\x18\x05 \x01(\x04R\x06number\x12\x16\n" +
 	"\x06waited\x18\x06 \x03(\x03R\x06waited\x12\x18\n" +
-	"\aversion\x18\a \x01(\rR\aversion2:\n" +
+	"\aversion\x18\a \x01(\rR\aversion\x12\x18\n" +
+	"\aclients\x18\b \x01(\rR\aclients\x12\x1e\n" +
+	"\n" +
+	"overloaded\x18\t \x01(\bR\n" +
+	"overloaded2:\n" +
 	"\x05Calls\x121\n" +
 	"\x04Open\x12\x12.raftlock.Requests\x1a\x11.raftlock.Replies(\x010\x01B!Z\x1fgithub.com/raftlock/raftlock/pbb\x06proto3"
 

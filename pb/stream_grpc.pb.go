@@ -31,7 +31,7 @@ const (
 // Calls. A client that cannot have the stream uses RaftLock.
 //
 // The format of an item never changes. Each side tells its version, and uses only what
-// the other one has. Version 0 is that of a side that tells none. Version 1 adds what is marked so.
+// the other one has. Version 0 is that of a side that tells none. Versions 1 and 2 add what is marked so.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -44,7 +44,7 @@ const (
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
 // the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047, or
-// to 8191 with version 1. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
+// to 8191 from version 1 on. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
 // An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsClient interface {
@@ -84,7 +84,7 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // Calls. A client that cannot have the stream uses RaftLock.
 //
 // The format of an item never changes. Each side tells its version, and uses only what
-// the other one has. Version 0 is that of a side that tells none. Version 1 adds what is marked so.
+// the other one has. Version 0 is that of a side that tells none. Versions 1 and 2 add what is marked so.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -97,7 +97,7 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
 // the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047, or
-// to 8191 with version 1. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
+// to 8191 from version 1 on. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
 // An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
 // The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsServer interface {

@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -315,4 +317,73 @@ func TestHotLockKeepsMoving(t *testing.T) {
 			t.Errorf("afterwards: %v", err)
 		}
 	})
+}
+
+// servedOf starts calls for free locks at a fixed rate, and returns the percentage that succeeds.
+func servedOf(t *testing.T, cl client.Client, perSecond int, deadline, duration time.Duration) int {
+	var all sync.WaitGroup
+	var served atomic.Int64
+	calls := int(duration.Seconds() * float64(perSecond))
+	for range calls {
+		all.Go(func() {
+			if client.Do(limit(t, deadline), cl, rand.Text(), func(context.Context, int64) error { return nil }) == nil {
+				served.Add(1)
+			}
+		})
+		time.Sleep(time.Second / time.Duration(perSecond))
+	}
+	all.Wait()
+	return 100 * int(served.Load()) / calls
+}
+
+func TestHastyCallersDoNotShedPatientOnes(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		hold(t, cl, "first", "me")
+		delayDisks(c, 60*time.Millisecond)
+		defer crowd(1, func(int) { servedOf(t, cl, 300, 50*time.Millisecond, 3*time.Second) })()
+		if got := servedOf(t, cl, 100, time.Second, 3*time.Second); got < 99 {
+			t.Errorf("%d %% of the patient callers are served", got)
+		}
+	})
+}
+
+func TestGateOpensAgainAfterASlowMoment(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		const ms = time.Millisecond
+		cl := c.Node(c.Leader()).Client()
+		delay := func(d time.Duration) { c.Delay(testcluster.Everyone, testcluster.Everyone, d, 0) }
+		delay(20 * ms)
+		time.AfterFunc(1000*ms, func() { delay(35 * ms) })
+		time.AfterFunc(1500*ms, func() { delay(20 * ms) })
+		defer crowd(1, func(int) { servedOf(t, cl, 400, 50*ms, 4*time.Second) })()
+		time.Sleep(3 * time.Second)
+		if got := servedOf(t, cl, 100, 50*ms, time.Second); got < 90 {
+			t.Errorf("%d %% are served", got)
+		}
+	})
+}
+
+// One answer tells a client of the overload. So most of its next burst stays in its own process.
+func TestLeaderTellsItsClientsOfAnOverload(t *testing.T) {
+	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			const calls, fsync = 200, 200 * time.Millisecond
+			leader := c.Node(c.Leader())
+			cl := streaming(t, remoteBy(t, c, mode, nil, c.Leader()))
+			hold(t, cl, "first", "me")
+			delayDisks(c, fsync)
+			defer takeFreeLocks(t, 2*gatePlaces, leader.Client())()
+			wantShed(t, leader.Client(), "shed")
+			// This call is too short to lower the limit by itself.
+			_, _ = cl.Acquire(limit(t, 10*time.Millisecond), &client.AcquireRequest{LockID: "probe", ClientID: "me", TTL: longTTL})
+			var sent atomic.Int64
+			defer crowd(calls, func(i int) {
+				ctx := callctx.Options{OnAdmitted: func(callctx.Load) { sent.Add(1) }}.In(limit(t, 20*time.Millisecond))
+				_, _ = cl.Acquire(ctx, &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "me", TTL: longTTL})
+			})()
+			if n := sent.Load(); n == 0 || n > calls/2 {
+				t.Errorf("stream mode %v: the client has sent %d of %d calls", mode, n, calls)
+			}
+		}, testcluster.WithGRPC())
+	}
 }

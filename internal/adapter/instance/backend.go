@@ -136,6 +136,11 @@ func (s nodeBackend) BeginBurst() (end func()) {
 	return func() {}
 }
 
+func (s nodeBackend) IsOverloaded() bool {
+	seat := s.in.currentSeat()
+	return seat.serves() && seat.locks.IsOverloaded()
+}
+
 // SetRetryPolicy applies to later seats. The first service sets it before the first seat.
 func (s nodeBackend) SetRetryPolicy(policy client.RetryPolicy) {
 	s.in.update(func(k *knowledge) { k.policy = policy })

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -24,8 +25,9 @@ const (
 
 // Gate gives places to acquires. Its methods may be called concurrently. It has no goroutine.
 type Gate struct {
-	clock  clock.Clock
-	onShed func()
+	clock    clock.Clock
+	onShed   func()
+	standing atomic.Bool // see HasStandingQueue; it changes only under mu
 
 	mu struct {
 		sync.Mutex
@@ -34,6 +36,8 @@ type Gate struct {
 		waiting queue
 		// answered is when the cluster last answered, and shed when this gate or a member's last shed a call.
 		answered, shed time.Time
+		// expecting is since when the open calls have all been without an answer.
+		expecting time.Time
 	}
 }
 
@@ -66,7 +70,7 @@ func (g *Gate) Enter(ctx context.Context, patience time.Duration, closed <-chan 
 	if chans.IsClosed(p.admitted) && ctx.Err() == nil {
 		return p, nil
 	}
-	overloaded := g.giveUp(p)
+	overloaded := g.giveUp(p, !isCancelled(ctx))
 	if chans.IsClosed(closed) {
 		return nil, ifClosed
 	}
@@ -91,31 +95,58 @@ func (g *Gate) passInOutage(p *Place) {
 func (g *Gate) enter(p *Place) (admitted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.hasRoom() {
-		g.take(p)
-		return true
+	if g.mu.waiting.len() == 0 {
+		g.mu.limit.recover(p.since)
+		if g.hasRoom(p.since) {
+			g.take(p)
+			return true
+		}
 	}
 	p.admitted = make(chan struct{})
 	g.mu.waiting.add(p)
 	return false
 }
 
-// hasRoom is never true while somebody waits, except within admit. g.mu is held.
-func (g *Gate) hasRoom() bool { return float64(g.mu.taken)+0.5 < g.mu.limit.size }
+// hasRoom reports whether a place is free. g.mu is held.
+func (g *Gate) hasRoom(now time.Time) bool {
+	l := &g.mu.limit
+	size := l.size
+	if l.base > 0 && now.Sub(g.mu.expecting) > l.target() {
+		size = l.whileOverdue()
+	}
+	return float64(g.mu.taken)+0.5 < size
+}
 
 func (g *Gate) take(p *Place) {
+	if g.mu.taken == 0 {
+		g.mu.expecting = p.since
+	}
 	g.mu.taken++
 	p.calls = g.mu.taken
 }
 
 // admit gives the free places to callers that wait. g.mu is held.
 func (g *Gate) admit(now time.Time) {
-	for g.hasRoom() && g.mu.waiting.len() > 0 {
-		p := g.mu.waiting.next(now, g.mu.limit.target(0))
-		if p == nil {
-			return
+	q, l := &g.mu.waiting, &g.mu.limit
+	for q.len() > 0 && g.hasRoom(now) {
+		if p := q.next(now, l); p != nil {
+			g.give(p, now)
 		}
-		g.give(p, now)
+	}
+	g.standing.Store(q.len() > 0 && now.Sub(q.since) > l.target())
+}
+
+// HasStandingQueue reports whether the queue has not been empty for longer than an answer may take.
+func (g *Gate) HasStandingQueue() bool { return g.standing.Load() }
+
+// Hear takes the feedback that comes with an answer, before that answer frees its place.
+func (g *Gate) Hear(f Feedback) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	f.Clients = cmp.Or(f.Clients, g.mu.limit.member.Clients)
+	g.mu.limit.member = f
+	if f.Overloaded {
+		g.mu.limit.noteCongestion(sample{at: g.clock.Now(), open: g.mu.taken})
 	}
 }
 
@@ -131,22 +162,24 @@ func (g *Gate) give(p *Place, now time.Time) {
 
 // giveUp is for a caller that waits no longer. It reports whether the cluster has answered others
 // meanwhile. Otherwise the places are taken because of an outage.
-func (g *Gate) giveUp(p *Place) (overloaded bool) {
+func (g *Gate) giveUp(p *Place, outOfTime bool) (overloaded bool) {
 	now := g.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	overloaded = g.mu.answered.After(p.since.Add(-p.Waited - g.mu.limit.target(0)))
+	overloaded = g.mu.answered.After(p.since.Add(-p.Waited - g.mu.limit.target()))
 	if overloaded {
 		g.mu.shed = now
 	}
-	g.mu.waiting.newestFirst = true
+	if overloaded && outOfTime && p.Waited+now.Sub(p.since) > g.mu.limit.ample() {
+		g.mu.waiting.newestFirst = true
+	}
 	switch {
 	case p.list != nil:
 		g.mu.waiting.remove(p)
 	case chans.IsClosed(p.admitted): // just now
 		g.mu.taken--
-		g.admit(now)
 	}
+	g.admit(now)
 	return overloaded
 }
 
@@ -159,29 +192,40 @@ func (g *Gate) Pass() *Place {
 
 // Withdrawing takes a place for a withdrawal, also if none is free. So callers who give up cannot
 // make work faster than the cluster does it. The place is free after done, or after withdrawalCounts.
-func (g *Gate) Withdrawing() (done func()) {
-	p := &Place{gate: g}
+// An answered withdrawal shows how long an answer takes, even if no caller waits that long.
+func (g *Gate) Withdrawing() (done func(answered bool)) {
+	p := &Place{gate: g, since: g.clock.Now()}
 	g.mu.Lock()
 	g.take(p)
 	g.mu.Unlock()
 	stuck := g.clock.AfterFunc(withdrawalCounts, p.Skip)
-	return func() {
+	return func(answered bool) {
 		stuck.Stop()
+		if answered {
+			p.free(withdrawn)
+		}
 		p.Skip()
 	}
 }
 
-func (g *Gate) answered(s sample, now time.Time) {
-	g.mu.answered = now
-	g.mu.limit.answered(s, g.mu.waiting.len() > 0)
-}
-
-func (g *Gate) shedByMember(s sample, now time.Time) {
-	g.mu.answered, g.mu.shed = now, now
-	g.missed(s, now)
-}
-
-func (g *Gate) missed(sample, time.Time) {
-	g.mu.waiting.newestFirst = true
-	g.mu.limit.missed()
+// note learns from the end of a call. g.mu is held.
+func (g *Gate) note(p *Place, how outcome, now time.Time) {
+	q, l := &g.mu.waiting, &g.mu.limit
+	s := sample{at: now, took: max(now.Sub(p.since), 1), deadline: p.deadline, calls: p.calls, open: max(p.calls, g.mu.taken), wanted: q.len() > 0}
+	switch how {
+	case answered:
+		g.mu.answered, g.mu.expecting = now, now
+		l.answered(s)
+	case withdrawn:
+		g.mu.answered, g.mu.expecting = now, now
+		l.measure(s)
+	case shedByMember:
+		g.mu.answered, g.mu.shed = now, now
+		fallthrough
+	case timedOut:
+		q.newestFirst = l.missed(s) || q.newestFirst
+	case cancelled:
+		// HTTP tells no deadline. If its callers hang up just after a long wait, the order wastes each place.
+		q.newestFirst = p.Waited > l.ample() || q.newestFirst
+	}
 }

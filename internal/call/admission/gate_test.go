@@ -57,7 +57,8 @@ func (c *cluster) acquire(ctx context.Context) *failure.Failure {
 	}
 	place.Leave(ctx, f)
 	if f != nil {
-		time.AfterFunc(time.Until(answered)+c.roundTrip, c.gate.Withdrawing())
+		done := c.gate.Withdrawing()
+		time.AfterFunc(max(time.Until(answered), 0)+c.roundTrip, func() { done(true) })
 	}
 	return f
 }
@@ -156,12 +157,128 @@ func TestLimitFollowsALeaderThatMovesAway(t *testing.T) {
 
 func TestCallersWhoCannotBeServedInTimeAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(100_000, 10*time.Millisecond)
-		c.load(200, deadline(2*time.Millisecond), 200*time.Millisecond)
+		const rate = 1000
+		c := newCluster(rate, 10*time.Millisecond)
+		c.load(50, deadline(2*time.Millisecond), 500*time.Millisecond)
 		before := c.sent.Load()
-		c.load(200, deadline(2*time.Millisecond), 200*time.Millisecond)
-		if sent := c.sent.Load() - before; sent > 30*minLimit {
+		c.load(50, deadline(2*time.Millisecond), 500*time.Millisecond)
+		if sent := c.sent.Load() - before; sent > rate/2+lowLimit {
 			t.Errorf("%d calls were sent in vain", sent)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		if f := c.acquire(ctx); f != nil {
+			t.Errorf("a patient caller gets %+v", f)
+		}
+	})
+}
+
+func (c *cluster) limit() float64 {
+	c.gate.mu.Lock()
+	defer c.gate.mu.Unlock()
+	return c.gate.mu.limit.size
+}
+
+var hasty = map[string]limiter{"short deadline": deadline(50 * time.Millisecond), "cancellation": hangUp(500 * time.Millisecond)}
+
+func TestHastyCallersDoNotLowerTheLimit(t *testing.T) {
+	for name, limit := range hasty {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(100_000, 60*time.Millisecond)
+			c.acquire(t.Context())
+			ctx, cancel := limit(t.Context())
+			defer cancel()
+			p, _ := c.enter(ctx)
+			<-ctx.Done()
+			p.Leave(ctx, failure.EndedBy(ctx.Err(), failure.OutcomeUnknown))
+			if got := c.limit(); got != firstLimit {
+				t.Errorf("%s: the limit is %v", name, got)
+			}
+		})
+	}
+}
+
+func TestHastyCallersDoNotReorderWaiters(t *testing.T) {
+	for name, limit := range hasty {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(100_000, 60*time.Millisecond)
+			order := c.orderOf(t, func() {
+				brief, stop := limit(t.Context())
+				defer stop()
+				c.enter(brief)
+			})
+			if !slices.IsSorted(order) {
+				t.Errorf("%s: the order is %v", name, order)
+			}
+		})
+	}
+}
+
+func TestMissesLowerTheLimitUntilItIsCalm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		c.acquire(t.Context())
+		for range 2 * lowLimit {
+			p, _ := c.enter(t.Context())
+			time.Sleep(100 * time.Millisecond)
+			p.Leave(t.Context(), failure.TimedOut)
+		}
+		if got := c.limit(); got != minLimit {
+			t.Errorf("after the misses, the limit is %v", got)
+		}
+		time.Sleep(calmAfter)
+		c.enter(t.Context())
+		if got := c.limit(); got != firstLimit {
+			t.Errorf("without a further answer, the limit stays at %v", got)
+		}
+	})
+}
+
+func TestOverloadedMemberLowersTheLimitToTheClientsShare(t *testing.T) {
+	for clients, want := range map[uint32]float64{0: minLimit, 1: lowLimit, 128: 2, 1000: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(1000, 0)
+			c.gate.Hear(Feedback{Clients: clients, Overloaded: true})
+			c.acquire(t.Context())
+			if got := c.limit(); got != want {
+				t.Errorf("%d clients: the limit is %v, want %v", clients, got, want)
+			}
+		})
+	}
+}
+
+func TestClientOfAFleetHoldsCallsBackOnlyWhileAnswersAreOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		c.gate.Hear(Feedback{Clients: 256})
+		c.acquire(t.Context())
+		time.Sleep(time.Minute)
+		for range 100 {
+			if _, f := c.gate.Enter(t.Context(), time.Nanosecond, nil, nil); f != nil {
+				t.Fatalf("an idle cluster refuses a burst: %+v", f)
+			}
+		}
+		time.Sleep(2 * slack)
+		if _, f := c.gate.Enter(t.Context(), time.Nanosecond, nil, nil); f == nil {
+			t.Error("one more call is sent")
+		}
+	})
+}
+
+func TestOnlyALastingQueueIsStanding(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		places := c.fill(t)
+		for range 3 {
+			go c.enter(t.Context())
+		}
+		synctest.Wait()
+		for i, want := range []bool{false, true, false} {
+			places[i].Skip()
+			if got := c.gate.HasStandingQueue(); got != want {
+				t.Errorf("after %d free places: %v", i+1, got)
+			}
+			time.Sleep(2 * slack)
 		}
 	})
 }
@@ -182,23 +299,27 @@ func TestPatientCallerIsNotStarved(t *testing.T) {
 	}
 }
 
+// orderOf queues callers at a full gate, calls meanwhile, and returns the order in which they pass.
+func (c *cluster) orderOf(t *testing.T, meanwhile func()) (order []int) {
+	places, admitted := c.fill(t), make(chan int, 20)
+	for i := range cap(admitted) {
+		go func() {
+			c.enter(t.Context())
+			admitted <- i
+		}()
+		synctest.Wait()
+	}
+	meanwhile()
+	for _, p := range places[:cap(admitted)] {
+		p.Skip()
+		order = append(order, <-admitted)
+	}
+	return order
+}
+
 func TestPatientCallersKeepTheirOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(1000, 0)
-		places, admitted := c.fill(t), make(chan int, 20)
-		for i := range cap(admitted) {
-			go func() {
-				c.enter(t.Context())
-				admitted <- i
-			}()
-			synctest.Wait()
-		}
-		var order []int
-		for _, p := range places[:cap(admitted)] {
-			p.Skip()
-			order = append(order, <-admitted)
-		}
-		if !slices.IsSorted(order) {
+		if order := newCluster(1000, 0).orderOf(t, func() {}); !slices.IsSorted(order) {
 			t.Errorf("the order is %v", order)
 		}
 	})
@@ -335,7 +456,7 @@ func TestOldestCallerGetsAShareOfThePlaces(t *testing.T) {
 			_, f := c.enter(t.Context())
 			admitted.Store(f == nil)
 		}()
-		c.gate.Enter(t.Context(), time.Millisecond, nil, nil) // it gives up, so the newest go first
+		c.gate.Enter(t.Context(), 2*slack, nil, nil) // it gives up, so the newest go first
 		for _, p := range places[:oldestEvery] {
 			go c.enter(t.Context())
 			synctest.Wait()

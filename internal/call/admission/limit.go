@@ -1,6 +1,9 @@
 package admission
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// A limit begins with what a small cluster answers within slack, and returns to that after an overload.
@@ -15,6 +18,14 @@ const (
 	slack = 25 * time.Millisecond
 	// maxGrowth bounds the factor by which a limit grows in one round trip.
 	maxGrowth = 4
+	// backOff is the factor for a round trip in which the member says that it is overloaded.
+	backOff = 0.75
+	// smoothing is over how many answers a change of the limit is spread at most.
+	smoothing = 16
+	// Of the firstAnswers, the fastest counts. The others may include a connection's set-up.
+	firstAnswers = 4
+	// calmAfter is how long a sign of congestion counts.
+	calmAfter = time.Second
 )
 
 // limit is how many places a gate has. It follows what the cluster manages: if one of n calls was
@@ -22,54 +33,128 @@ const (
 // more places, and a busy cluster gets fewer.
 type limit struct {
 	size float64
-	// base is how long an answer takes without load; 0 before the first one. If it is too short,
-	// the limit shrinks to lowLimit, where each answer corrects it.
+	// base is how long an answer takes with up to lowLimit calls; 0 before the first one. If it is
+	// too short, the limit shrinks to lowLimit, where each answer corrects it.
 	base time.Duration
+	// normal is the same without congestion. On a slow cluster, lowLimit calls already delay each other.
+	// If it is too short, the limit shrinks to minLimit.
+	normal  time.Duration
+	answers int // up to firstAnswers
+	// congested is the time of the latest sign of congestion.
+	congested time.Time
+	member    Feedback
+}
+
+// Feedback is what a member tells about its load. The zero value is that of a member that tells nothing.
+type Feedback struct {
+	Clients    uint32 // that share the member; 0 if that is not told
+	Overloaded bool
 }
 
 func newLimit() limit { return limit{size: firstLimit} }
 
 // sample is what one call has shown of the cluster.
 type sample struct {
+	at       time.Time // of its end
 	took     time.Duration
-	deadline time.Duration // from the same instant; 0 for none
-	calls    int           // that had a place then, with this one
+	deadline time.Duration // from its start; 0 for none
+	calls    int           // that had a place when it began, with this one
+	open     int           // the same, or the places taken now if those are more
+	wanted   bool          // callers wait for a place
 }
 
-// target is how long an answer may take. It leaves a caller half of the time that it can spare.
-func (l *limit) target(deadline time.Duration) time.Duration {
-	spare := l.base + slack
-	if deadline > 0 {
-		spare = max(min(spare, (deadline-l.base)/2), time.Millisecond)
-	}
-	return l.base + spare
-}
+// target is how long an answer may take.
+func (l *limit) target() time.Duration { return 2*l.base + slack }
 
-// answered takes an answer in. wanted says that callers wait for a place.
-func (l *limit) answered(s sample, wanted bool) {
+// ample is so much time that only congestion can use it up.
+func (l *limit) ample() time.Duration { return 2*l.normal + slack }
+
+// floor is how far slow answers lower the limit. The floors of all clients add up to firstLimit at most,
+// as long as each gets one place.
+func (l *limit) floor() float64 {
 	switch {
-	case l.base == 0:
-		l.base = max(s.took, 1)
-	case s.calls <= lowLimit || s.took < l.base:
-		l.base += (min(s.took, l.target(0)) - l.base) / 8 // one election must not count for long
+	case l.member.Clients > 0:
+		return min(max(firstLimit/float64(l.member.Clients), 1), lowLimit)
+	case l.member.Overloaded:
+		return minLimit
 	}
-	target := l.target(s.deadline)
-	room := float64(s.calls) * min(float64(target)/float64(max(s.took, 1)), maxGrowth)
-	switch {
-	case s.took > target:
-		l.moveTo(min(max(room, lowLimit), l.size))
-	case wanted:
-		l.moveTo(max(room, l.size))
-	default:
-		l.moveTo(max(firstLimit, l.size))
+	return lowLimit
+}
+
+// whileOverdue is the limit while all open calls are overdue. Without it, a burst would pass
+// the gates of many clients whole, before the first slow answer lowers their limits.
+func (l *limit) whileOverdue() float64 { return min(l.size, maxGrowth*l.floor()) }
+
+// measure takes an answer in, and returns by which factor its gate could have had more calls. Below 1,
+// it lowers the limit.
+func (l *limit) measure(s sample) (gradient float64) {
+	if l.answers < firstAnswers {
+		l.answers++
+		l.base = min(cmp.Or(l.base, s.took), s.took)
+		l.normal = l.base
+	}
+	light := s.calls <= lowLimit && !l.member.Overloaded
+	l.base = estimate(l.base, s.took, light)
+	least := s.calls <= 2*minLimit // each call may be followed by its withdrawal
+	l.normal = estimate(l.normal, s.took, light && (least || !s.wanted))
+	gradient = min(float64(l.target())/float64(s.took), maxGrowth)
+	if l.member.Overloaded {
+		gradient = min(gradient, backOff)
+	}
+	if gradient < 1 {
+		l.noteCongestion(s)
+		l.moveTo(min(max(float64(s.calls)*gradient, l.floor()), l.size), s)
+	}
+	return gradient
+}
+
+// answered is measure for an acquire. Only those can raise the limit.
+func (l *limit) answered(s sample) {
+	gradient := l.measure(s)
+	if s.deadline > 0 { // growth leaves a caller half of the time that it can spare
+		gradient = min(gradient, float64(l.normal/2+s.deadline/2)/float64(s.took))
+	}
+	room := float64(s.calls) * gradient
+	if !s.wanted {
+		room = min(room, firstLimit)
+	}
+	if gradient > 1 {
+		l.moveTo(max(room, l.size), s)
 	}
 }
 
-// missed takes in a call whose caller did not get its answer in time. The step is large: each of
-// many small clients has only few calls to learn from.
-func (l *limit) missed() { l.size = max(l.size*7/8, minLimit) }
+// estimate is a moving average of answer times. Only an answer under a light load can raise it.
+func estimate(average, took time.Duration, light bool) time.Duration {
+	if light || took < average {
+		return average + (min(took, 2*average+slack)-average)/8 // one election must not count for long
+	}
+	return average
+}
 
-// moveTo goes a part of the way, because one call says little.
-func (l *limit) moveTo(size float64) {
-	l.size = min(l.size+(size-l.size)/16, maxLimit)
+// missed takes in a call that ran out of time, and reports whether that shows congestion. It does
+// not if the call had too little time for a normal answer.
+func (l *limit) missed(s sample) (congested bool) {
+	if l.normal == 0 || s.took <= 2*l.normal || s.took <= l.ample() && !s.wanted {
+		return false
+	}
+	l.noteCongestion(s)
+	l.size = max(l.size-0.5, min(minLimit, l.floor(), l.size)) // if all calls of a round trip miss, it halves
+	return true
+}
+
+// noteCongestion drops the places that are not in use. Taking only some of those would change nothing.
+func (l *limit) noteCongestion(s sample) {
+	l.congested, l.size = s.at, min(l.size, max(float64(s.open), l.floor()))
+}
+
+// recover restores the first limit if the congestion is over.
+func (l *limit) recover(now time.Time) {
+	if l.size < firstLimit && now.Sub(l.congested) >= calmAfter {
+		l.size, l.member.Overloaded = firstLimit, false
+	}
+}
+
+// moveTo goes a part of the way if the call was one of many.
+func (l *limit) moveTo(size float64, s sample) {
+	l.size = min(l.size+(size-l.size)/float64(min(s.calls, smoothing)), maxLimit)
 }

@@ -3,6 +3,7 @@ package admission
 import (
 	"container/list"
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,8 @@ func (p *Place) IsOverloaded() bool {
 	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && g.mu.taken > lowLimit
+	many := float64(g.mu.taken) > max(g.mu.limit.floor(), minLimit-1)
+	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && many
 }
 
 // AnswerTime is how long a first answer should take at most; 0 before the first one.
@@ -45,40 +47,63 @@ func (p *Place) AnswerTime() time.Duration {
 	if g.mu.limit.base == 0 {
 		return 0
 	}
-	return g.mu.limit.target(0)
+	return g.mu.limit.target()
 }
 
+// outcome is how a call with a place has fared.
+type outcome uint8
+
+const (
+	skipped outcome = iota
+	answered
+	withdrawn
+	shedByMember
+	timedOut
+	cancelled
+)
+
 // Queued frees the place of a call that waits in its lock's queue.
-func (p *Place) Queued() { p.free((*Gate).answered) }
+func (p *Place) Queued() { p.free(answered) }
 
 // Skip frees a place whose call tells nothing about the cluster's speed.
-func (p *Place) Skip() { p.free(func(*Gate, sample, time.Time) {}) }
+func (p *Place) Skip() { p.free(skipped) }
 
 // Leave frees the place of a call that has ended with f, which is nil for a grant.
 func (p *Place) Leave(ctx context.Context, f *failure.Failure) {
 	switch {
 	case f == nil, f.Final:
-		p.free((*Gate).answered)
+		p.free(answered)
 	case f.IsShed():
-		p.free((*Gate).shedByMember)
+		p.free(shedByMember)
+	case isCancelled(ctx):
+		p.free(cancelled)
 	case f.Code == pb.ErrorCode_TIMEOUT, ctx.Err() != nil:
-		p.free((*Gate).missed)
+		p.free(timedOut)
 	default:
 		p.Skip()
 	}
 }
 
-// free tells the gate how the call has fared. note runs under the gate's mutex.
-func (p *Place) free(note func(*Gate, sample, time.Time)) {
+// isCancelled is false after a deadline. That of a remote caller shows only in the cause.
+func isCancelled(ctx context.Context) bool {
+	return ctx.Err() == context.Canceled && !errors.Is(context.Cause(ctx), context.DeadlineExceeded)
+}
+
+func (p *Place) free(how outcome) {
 	if p == nil || p.freed.Swap(true) {
 		return
 	}
 	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	note(g, sample{now.Sub(p.since), p.deadline, p.calls}, now)
+	g.note(p, how, now)
 	g.mu.taken--
 	g.admit(now)
+}
+
+// has reports whether a caller that waits has so much time left.
+func (p *Place) has(needed time.Duration, now time.Time) bool {
+	return p.deadline == 0 || p.deadline-now.Sub(p.since) >= needed
 }
 
 // await waits for the place. It reports whether d has passed first.

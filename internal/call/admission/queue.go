@@ -10,13 +10,14 @@ const oldestEvery = 8
 
 // queue holds the callers that wait for a place. The zero value is empty.
 //
-// They get places in their order, until one of them gives up. In that order, each would then get
-// its place just before it gives up, too. So the newest go first, until nobody waits any more.
+// They get places in their order, until congestion makes one run out of time. In that order, each
+// would then get its place too late. So the newest go first, until nobody waits any more.
 // The oldest still get a share, so a patient caller does not starve.
 type queue struct {
 	fresh list.List // of *Place, the oldest first
 	late  list.List // those that have used half of their time; they get only places that nobody else wants
 
+	since       time.Time // when it was last empty
 	newestFirst bool
 	turns       uint
 }
@@ -25,7 +26,7 @@ func (q *queue) len() int { return q.fresh.Len() + q.late.Len() }
 
 func (q *queue) add(p *Place) {
 	if q.len() == 0 {
-		q.newestFirst = false
+		q.since, q.newestFirst = p.since, false
 	}
 	p.list, p.element = &q.fresh, q.fresh.PushBack(p)
 }
@@ -36,36 +37,33 @@ func (q *queue) remove(p *Place) *Place {
 	return p
 }
 
-// next removes the caller that gets the next place, or returns nil. A late one must have the time needed.
-func (q *queue) next(now time.Time, needed time.Duration) *Place {
-	q.setLateAside(now)
+// next removes the caller whose turn it is. It returns nil if that one has no time left for an
+// answer; it then waits until it gives up. The queue must not be empty.
+func (q *queue) next(now time.Time, l *limit) *Place {
+	q.setLateAside(now, l.ample())
 	q.turns++
+	turn, needed := q.fresh.Front(), l.normal
 	switch {
 	case q.fresh.Len() == 0:
-		return q.nextLate(now, needed)
+		turn, needed = q.late.Back(), l.target()
 	case q.newestFirst && q.turns%oldestEvery != 0:
-		return q.remove(q.fresh.Back().Value.(*Place))
+		turn = q.fresh.Back()
 	}
-	return q.remove(q.fresh.Front().Value.(*Place))
-}
-
-// nextLate drops those who have less than the time needed. They wait until they give up.
-func (q *queue) nextLate(now time.Time, needed time.Duration) *Place {
-	for q.late.Len() > 0 {
-		if p := q.remove(q.late.Back().Value.(*Place)); p.deadline-now.Sub(p.since) >= needed {
-			return p
-		}
+	if p := q.remove(turn.Value.(*Place)); p.has(needed, now) {
+		return p
 	}
 	return nil
 }
 
-func (q *queue) setLateAside(now time.Time) {
+// setLateAside changes the order only for a caller whose deadline was long enough for an answer.
+func (q *queue) setLateAside(now time.Time, ample time.Duration) {
 	for q.fresh.Len() > 0 {
 		p := q.fresh.Front().Value.(*Place)
-		if p.deadline == 0 || now.Sub(p.since) <= p.deadline/2 {
+		if p.has(p.deadline/2, now) {
 			return
 		}
 		q.remove(p)
-		p.list, p.element, q.newestFirst = &q.late, q.late.PushBack(p), true
+		p.list, p.element = &q.late, q.late.PushBack(p)
+		q.newestFirst = q.newestFirst || p.deadline > ample
 	}
 }

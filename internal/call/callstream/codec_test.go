@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/pb"
@@ -56,6 +57,24 @@ func unhex(tb testing.TB, text string) []byte {
 func TestGoldenItems(t *testing.T) {
 	checkGolden(t, goldenRequests, appendRequest, (*decoder).request)
 	checkGolden(t, goldenReplies, appendReply, (*decoder).reply)
+}
+
+// Version 2 adds the member's load to its messages.
+func TestGoldenGreeting(t *testing.T) {
+	withLink(t, func(t *testing.T, l *link) {
+		l.overloaded.Store(true)
+		const start = "1207636c7573746572 1a066c6561646572 2801 3802"
+		for _, want := range []string{start + "4001 4801", start + "4002 4801"} {
+			wire, err := pb.NewCallsClient(l.conn).Open(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			greeting, err := wire.Recv()
+			if got, _ := proto.Marshal(greeting); err != nil || !bytes.Equal(got, unhex(t, want)) {
+				t.Errorf("the greeting is %x, %v; want %s", got, err, want)
+			}
+		}
+	})
 }
 
 func checkGolden[T any](t *testing.T, golden map[string]T, write func([]byte, *T) []byte, read func(*decoder) T) {

@@ -36,6 +36,8 @@ type link struct {
 	ends    atomic.Int64 // of bursts
 	alien   atomic.Bool  // the client does not believe the headers
 
+	overloaded atomic.Bool
+
 	mu     sync.Mutex
 	causes []error // of the calls whose context ended
 }
@@ -87,6 +89,8 @@ func (l *link) BeginBurst() func() {
 	}
 }
 
+func (l *link) IsOverloaded() bool { return l.overloaded.Load() }
+
 // Call grants the version that the request names.
 func (l *link) Call(ctx context.Context, req *Request) Reply {
 	l.calls.Add(1)
@@ -130,7 +134,8 @@ func (l *link) ended(cause error) (n int) {
 }
 
 func (l *link) open() *Stream {
-	s := Open(l.t.Context(), l.conn, func(cluster, leader string) error {
+	s := Open(l.t.Context(), l.conn, func(m *pb.Replies) error {
+		cluster, leader := m.GetCluster(), m.GetLeader()
 		if told := cluster + leader; l.alien.Load() || told != "clusterleader" && (told != "" || !l.declines) {
 			return errors.New("another cluster")
 		}

@@ -30,7 +30,7 @@ const (
 )
 
 // version is that of this build, as in pb/stream.proto.
-const version = 1
+const version = 2
 
 const (
 	// window is how many acquires a stream may have open. The other calls have a window of their

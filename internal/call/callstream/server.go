@@ -47,6 +47,7 @@ type Member interface {
 	// BeginBurst is called when the calls of a message begin to start, and end when all have started.
 	// Bursts may overlap.
 	BeginBurst() (end func())
+	IsOverloaded() bool
 }
 
 // Server is the member's end of all streams.
@@ -58,7 +59,8 @@ type Server struct {
 	// False declines the call of a new worker; that worker is counted out, too.
 	CountCalls func(stream context.Context, n int64) bool
 
-	load // of all streams
+	load    // of all streams
+	streams atomic.Int32
 
 	connections inflight.Keyed[any, *load] // by the client's address
 }
@@ -109,6 +111,8 @@ type violation struct{ error }
 func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan struct{}) error {
 	conn, disconnect := s.connect(wire.Context())
 	defer disconnect()
+	s.streams.Add(1)
+	defer s.streams.Add(-1)
 	x := &session{
 		server: s, conn: conn, wire: wire, handler: handler, base: context.WithoutCancel(wire.Context()),
 		wake: make(chan struct{}, 1), hired: make(chan struct{}, 1), ended: make(chan error, 1),
@@ -379,6 +383,9 @@ func (x *session) send(d delivery, sent *counter, limit clock.Timer) error {
 		limit.Reset(sendLimit)
 		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: d.last && i == len(d.frames)-1, Number: sent.next()}
 		frame.Waited, d.waited = d.waited, nil
+		if cluster != "" { // otherwise the client may be a stranger
+			frame.Clients, frame.Overloaded = uint32(x.server.streams.Load()), x.server.Member.IsOverloaded()
+		}
 		if frame.Number == 1 {
 			frame.Version = version
 		}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 
 // Stream is the client's end of a stream. All methods may be called concurrently.
 type Stream struct {
-	heard func(cluster, leader string) error
+	heard func(*pb.Replies) error
 	wake  chan struct{} // there is something to send
 	pacer pacer
 	done  chan struct{}
@@ -88,7 +89,7 @@ type Call struct {
 // Open opens a stream in the background. The stream ends with ctx, or with the connection.
 // heard is called for each message of the member. If it returns an error, the replies in
 // that message are dropped, and the stream ends.
-func Open(ctx context.Context, conn grpc.ClientConnInterface, heard func(cluster, leader string) error) *Stream {
+func Open(ctx context.Context, conn grpc.ClientConnInterface, heard func(*pb.Replies) error) *Stream {
 	s := &Stream{heard: heard, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	s.mu.batch, s.pacer.calm = new(batch), make(chan struct{}, 1)
 	go func() {

@@ -31,7 +31,7 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 		return // the calls go the other way, and tell what is wrong
 	}
 	hello, err := wire.Recv() // only now does a member without the service say so
-	if err != nil || hello.GetLast() || s.heard(hello.GetCluster(), hello.GetLeader()) != nil {
+	if err != nil || hello.GetLast() || s.heard(hello) != nil {
 		return
 	}
 	s.mu.Lock()
@@ -130,7 +130,7 @@ func (s *Stream) read(wire pb.Calls_OpenClient) error {
 		if err := received.check(frame.GetNumber()); err != nil {
 			return err
 		}
-		if err := s.heard(frame.GetCluster(), frame.GetLeader()); err != nil {
+		if err := s.heard(frame); err != nil {
 			return err
 		}
 		d := decoder{rest: frame.GetItems()}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -26,6 +27,9 @@ const (
 	leaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
 )
+
+// overloadedHeader is that of package lockservice.
+const overloadedHeader = "raftlock-overloaded"
 
 // Answers about a grant from before a recovery carry recoveredTrailer.
 const recoveredTrailer = "raftlock-recovered"
@@ -104,6 +108,9 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	if why := c.hearHeaders(e, header, trailer); why != "" {
 		return foreignAnswer(why)
 	}
+	if x.isLockCall() && len(header)+len(trailer) > 0 {
+		c.gate.Hear(admission.Feedback{Overloaded: told(overloadedHeader, header, trailer) == "1"})
+	}
 	if err != nil {
 		return err
 	}
@@ -114,7 +121,7 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 		c.offerWatch(ctx, header, trailer)
 	}
 	if x.isLockCall() && c.mayStream(x.bounded) {
-		c.pool.offerStream(c.life, e)
+		c.pool.offerStream(c.life, e, c.gate)
 	}
 	return nil
 }

@@ -9,7 +9,9 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -31,7 +33,7 @@ func (c *Client) mayStream(ctx context.Context) bool {
 
 // offerStream opens a stream to a member that has just answered, unless it has one. The
 // stream ends with ctx, or with the endpoint.
-func (p *pool) offerStream(ctx context.Context, e *endpoint) {
+func (p *pool) offerStream(ctx context.Context, e *endpoint, gate *admission.Gate) {
 	now := p.clock.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,10 +46,11 @@ func (p *pool) offerStream(ctx context.Context, e *endpoint) {
 	if last := e.stream.Load(); last != nil {
 		e.earlier = slices.DeleteFunc(append(e.earlier, last), isDone)
 	}
-	stream := callstream.Open(ctx, conn, func(cluster, leader string) error {
-		if why := p.heard(e, cluster, leader); why != "" {
+	stream := callstream.Open(ctx, conn, func(m *pb.Replies) error {
+		if why := p.heard(e, m.GetCluster(), m.GetLeader()); why != "" {
 			return errors.New(why)
 		}
+		gate.Hear(admission.Feedback{Clients: m.GetClients(), Overloaded: m.GetOverloaded()})
 		return nil
 	})
 	if e.proxied.Load() {

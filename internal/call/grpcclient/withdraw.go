@@ -39,8 +39,7 @@ func (c *Client) startWithdrawal(caller context.Context, key withdrawal.Key, ask
 	go func() {
 		defer c.Calls.End()
 		defer c.Withdrawals.Done(key)
-		defer done()
-		c.withdraw(caller, key, asker)
+		done(c.withdraw(caller, key, asker))
 	}()
 }
 
@@ -51,7 +50,7 @@ func (c *Client) startWithdrawal(caller context.Context, key withdrawal.Key, ask
 //
 // Close does not wait until a silent connection has used up an attempt. So halfway through
 // closeGrace, a copy goes over the other connection, and then to other members.
-func (c *Client) withdraw(caller context.Context, key withdrawal.Key, asker uint64) {
+func (c *Client) withdraw(caller context.Context, key withdrawal.Key, asker uint64) (answered bool) {
 	send := func(ctx context.Context, l lane, places chan struct{}) *failure.Failure {
 		return c.cancelWait(ctx, l, places, callstream.Request{
 			Kind: callstream.Withdraw, LockID: key.Lock, ClientID: key.Client, RequestID: key.Request, Asker: asker,
@@ -83,17 +82,18 @@ func (c *Client) withdraw(caller context.Context, key withdrawal.Key, asker uint
 	overdue := false
 	for failures := 0; ctx.Err() == nil; failures++ {
 		if f := send(call, withdrawalLane(crowded.Load()), c.withdrawing); f == nil || f.Final || f.ClientClosed || f.Code == pb.ErrorCode_PERMISSION_DENIED || f.Code == pb.ErrorCode_INVALID_ARGUMENT {
-			return // nobody is left to be told
+			return f == nil || f.Final
 		}
 		if c.clock.Sleep(call, retry.Backoff(failures)); call.Err() != nil {
 			call, overdue = ctx, true
 		}
 		underWay := c.Withdrawals.Withdrawals()
 		if overdue && (underWay > lastingWithdrawals || !callctx.OptionsOf(caller).Request.Decides(key)) {
-			return
+			return false
 		}
 		crowded.Store(underWay > urgentWithdrawals)
 	}
+	return false
 }
 
 func withdrawalLane(crowded bool) lane {

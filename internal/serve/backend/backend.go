@@ -32,6 +32,8 @@ type Backend interface {
 	// BeginBurst says that many calls are about to come, so that they can share a log entry. Call end
 	// when they have started. Nothing in between may block.
 	BeginBurst() (end func())
+	// IsOverloaded reports whether acquires have a standing queue at the member's gate. It must not block.
+	IsOverloaded() bool
 }
 
 // Caller is for whom a call is made. The zero value is the host program, which has no limits.

@@ -72,6 +72,9 @@ func (p Proxy) DefaultWait() time.Duration { return p.Wait }
 // BeginBurst does nothing, because the client gathers its calls itself.
 func (Proxy) BeginBurst() (end func()) { return func() {} }
 
+// IsOverloaded is false: the gate of the instance's client already protects the members.
+func (Proxy) IsOverloaded() bool { return false }
+
 // SetRetryPolicy does nothing, because the host program shares the client.
 func (Proxy) SetRetryPolicy(client.RetryPolicy) {}
 

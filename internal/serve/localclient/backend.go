@@ -76,6 +76,9 @@ func (c *Backend) BeginBurst() (end func()) {
 	return c.member.loop.EndBurst
 }
 
+// IsOverloaded implements backend.Backend.
+func (c *Backend) IsOverloaded() bool { return c.member.gate.HasStandingQueue() }
+
 // SetRetryPolicy governs the repeats of calls made from now on.
 func (c *Backend) SetRetryPolicy(policy client.RetryPolicy) {
 	c.policy.Store(retry.Policy(policy).Clone())

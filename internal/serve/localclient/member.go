@@ -97,19 +97,21 @@ func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
 	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {
 		defer m.withdrawals.Done(key)
-		defer done()
+		answered := false
+		defer func() { done(answered) }()
 		retry.Persist(m.life.Clock, m.life.Ctx.Done(), withdrawLimit, m.cfg.Tick, func() bool {
 			c := m.loop.NewCall(m.loop.Patience())
 			c.Cmd = cmd
 			f, _ := m.loop.Await(m.life.Ctx, c)
-			if f == nil {
+			answered = f == nil
+			if answered {
 				m.loop.Recycle(c)
 			}
-			return f == nil
+			return answered
 		})
 	})
 	if !started {
-		done()
+		done(false)
 		m.withdrawals.Done(key)
 	}
 }

@@ -169,6 +169,7 @@ func (f *fake) answer() error {
 func (f *fake) SetRetryPolicy(client.RetryPolicy) {}
 func (f *fake) DefaultTTL() time.Duration         { return 0 }
 func (f *fake) BeginBurst() func()                { return func() {} }
+func (f *fake) IsOverloaded() bool                { return false }
 func (f *fake) DefaultWait() time.Duration        { return time.Minute }
 
 func (f *fake) Acquire(context.Context, backend.Caller, *client.AcquireRequest) (*client.AcquireResult, error) {

@@ -14,6 +14,9 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// overloadedHeader is pb.Replies.Overloaded for unary calls. Its only value is 1.
+const overloadedHeader = "raftlock-overloaded"
+
 // checkRoom refuses the calls that can stay open for long, if open calls have taken their memory.
 // Holders can still renew and release. A stream declines calls then, so they come here, too.
 //

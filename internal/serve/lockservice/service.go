@@ -251,6 +251,9 @@ func (s *Service) sign(ctx context.Context) {
 	if s.cfg.Voters != nil {
 		header.Set(discoveryHeader, "1")
 	}
+	if s.cfg.Backend.IsOverloaded() {
+		header.Set(overloadedHeader, "1")
+	}
 	if grpc.SetHeader(ctx, header) != nil { // they were sent: see queuedHeader
 		_ = grpc.SetTrailer(ctx, header) // it fails when the caller is gone
 	}

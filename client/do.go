@@ -18,6 +18,8 @@ import (
 // get it. The context's cause is then ErrLockLost. Send the token with every read and write
 // that the lock protects.
 //
+// The deadline of ctx covers the wait and fn. So add a WithWait that leaves fn enough time.
+//
 // Do returns fn's error. If it has noticed that the lock was lost, it joins ErrLockLost to
 // that. A paused machine may not notice, so also check for your store's refusal of the token.
 // If Do does not get the lock, it does not call fn, and returns the error of Hold. A failed

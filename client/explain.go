@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // notTakenError is why there is no lock, in words for people. For programs it is the
@@ -15,54 +13,81 @@ type notTakenError struct {
 	lock   string
 	within time.Duration
 	err    error
+	ended  error // of the caller's context, at that time
 }
 
 // explain says which lock was not acquired, in what time, and why. The words are made only on
 // demand, because most errors of an overload are never printed.
-func (o *holdOptions) explain(err error, within time.Duration) error {
+func (o *holdOptions) explain(ctx context.Context, err error, within time.Duration) error {
 	if err == nil {
 		return nil
 	}
-	return &notTakenError{o.req.LockID, within, err}
+	return &notTakenError{o.req.LockID, within, err, ctx.Err()}
+}
+
+// waitEnd is how a wait has ended without the lock.
+type waitEnd uint8
+
+const (
+	waitFailed    waitEnd = iota // the error says why
+	waitCancelled                // by its caller
+	waitBusy                     // its time ran out behind a holder
+	waitUnserved                 // its time ran out in an outage or an overload
+)
+
+// endOfWait judges the error of a wait, for the retries and for the caller. ended is the error of
+// the caller's context. A cancellation comes first, because its error is ErrUnavailable, too.
+func endOfWait(ended, err error) waitEnd {
+	cancelled := errors.Is(err, context.Canceled)
+	late := errors.Is(err, ErrTimeout) && !cancelled || errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case cancelled && ended == context.Canceled:
+		return waitCancelled
+	case !late:
+		return waitFailed
+	case detailsOf(err)["owner_id"] != "", waitIsOver(err):
+		return waitBusy
+	}
+	return waitUnserved
 }
 
 func (e *notTakenError) Unwrap() error { return e.err }
 
-// Is lets a caller tell a wait for a held lock from an outage. Both are ErrTimeout.
+// Is lets a caller tell a wait for a held lock from an outage. Both are ErrTimeout. The cluster's
+// answer also counts if the caller has cancelled after it.
 func (e *notTakenError) Is(target error) bool {
-	return target == ErrLockHeld && (waitIsOver(e.err) || e.isLate() && detailsOf(e.err)["owner_id"] != "")
-}
-
-func (e *notTakenError) isLate() bool {
-	return errors.Is(e.err, ErrTimeout) && !errors.Is(e.err, context.Canceled) || errors.Is(e.err, context.DeadlineExceeded)
+	return target == ErrLockHeld && (waitIsOver(e.err) || endOfWait(e.ended, e.err) == waitBusy)
 }
 
 func (e *notTakenError) Error() string {
-	err, late := e.err, e.isLate()
-	text := fmt.Sprintf("did not get lock %q", e.lock)
-	details := detailsOf(err)
-	if late {
+	end, text := endOfWait(e.ended, e.err), fmt.Sprintf("did not get lock %q", e.lock)
+	if end == waitBusy || end == waitUnserved {
 		text += fmt.Sprintf(" within %v", max(e.within, 0).Round(time.Millisecond)) // the deadline may have passed before the call
 	}
+	return text + ": " + end.reason(e.err)
+}
+
+func (end waitEnd) reason(err error) string {
+	details := detailsOf(err)
 	switch owner := details["owner_id"]; {
-	case owner != "" && (late || errors.Is(err, ErrLockHeld)):
-		text += ": held by " + owner
+	case end == waitCancelled:
+		return context.Canceled.Error()
+	case owner != "" && (end == waitBusy || errors.Is(err, ErrLockHeld)):
+		return "held by " + owner
 	case details["upgrade"] != "":
-		text += ": shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
+		return "shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
 	case details["recovery"] != "":
-		text += ": the cluster was recovered or is new, and grants nothing for another " + details["recovery"]
+		return "the cluster was recovered or is new, and grants nothing for another " + details["recovery"]
 	case errors.Is(err, ErrRateLimit): // also if it was repeated until the deadline
-		text += ": " + reasonOf(err)
+		return reasonOf(err)
 	case errors.Is(err, ErrOverloaded):
-		text += ": " + ErrOverloaded.Error()
-	case late && outcomeOf(err) == failure.OutcomeNotAcquired:
-		text += ": held by another client"
-	case late && errors.Is(err, ErrLeaderUnavailable):
-		text += ": the cluster has no leader"
-	case late:
-		text += ": no answer from the cluster"
-	default:
-		text += ": " + reasonOf(err)
+		return ErrOverloaded.Error()
+	case end == waitBusy:
+		return "held by another client"
+	case end == waitUnserved && errors.Is(err, ErrLeaderUnavailable):
+		return "the cluster has no leader"
+	case end == waitUnserved:
+		return "no answer from the cluster"
 	}
-	return text
+	return reasonOf(err)
 }

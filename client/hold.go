@@ -54,6 +54,9 @@ func WithTTL(ttl time.Duration) HoldOption {
 //
 // The wait for a held lock ends up to 250 ms early, so that the cluster's answer arrives in
 // time. It ends earlier still if the leader's clock runs fast.
+//
+// If the work has a deadline, choose a wait well below it. Otherwise a busy lock goes to
+// callers that have no time left for their work.
 func WithWait(longest time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if longest <= 0 {
@@ -198,7 +201,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 				set.guard(func() { err = check(h) })
 			}
 			if err == nil {
-				err = o.explain(set.handOver(nil), 0)
+				err = o.explain(ctx, set.handOver(nil), 0)
 			}
 			if err == nil {
 				set.limit(o.maxHold)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // workContext is the context of work under a lock. Whoever asks it looks at the
@@ -33,6 +35,9 @@ func outerWork(parent context.Context) *workContext {
 func (c *workContext) Value(key any) any {
 	if key == (workKey{}) {
 		return c
+	}
+	if key == (callctx.ReleasesKey{}) && len(c.set) > 0 {
+		return c.set[0].releases()
 	}
 	return c.Context.Value(key)
 }

@@ -165,8 +165,9 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 // Close ends this instance's part gracefully. With Join, a voter first waits up to LeaveTimeout for
 // a successor, and serves meanwhile.
 //
-// Close then waits up to 3 s for releases that are under way, and for work under [client.Do] and
-// [client.Lead] whose context has ended. So another instance gets those locks at once.
+// Close then waits up to 3 s for releases that are under way, and for work under [client.Do],
+// [client.Lead] or a mutex.Set whose context has ended. A Set also releases the names that it
+// only keeps. So another instance gets those locks at once.
 //
 // The member then no longer counts as healthy, takes no new
 // calls from other programs, sends those that wait in a queue to another member,

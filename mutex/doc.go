@@ -7,7 +7,7 @@
 //		return store.Save(ctx, cart, token)
 //	})
 //
-// The goroutines of a Set queue in their process, in order, so the cluster sees one waiter for
+// The goroutines of a Set queue in their process, so the cluster sees one waiter for
 // each name. The mutexes are ordinary locks: they exclude client.Do and raftlock lock.
 // With Keep, a lock stays with its process until another one asks for it.
 //

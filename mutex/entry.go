@@ -3,105 +3,121 @@ package mutex
 import (
 	"container/list"
 	"context"
-	"errors"
-	"fmt"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 )
 
-// entry is one name in this process. One caller at a time has taken it, and only that caller gets
-// a grant or uses one. The Set's mutex guards the fields.
+// entry is one name in this process. The Set's mutex guards the fields. It is in one of three states:
+//
+//   - Asking: it has no grant, and each queue with a caller has a request.
+//   - In use: one caller has the grant. Others may wait, and tries are refused.
+//   - Idle: it keeps a grant, and has no caller.
 type entry struct {
-	name  string
-	taken bool
-	queue list.List // of chan struct{}, which is closed when its caller has taken the entry
+	name    string
+	waiters queue // of Do and Lock
+	tries   queue // of TryLock, which needs an answer of the cluster even while others wait
 
-	grant     *grant                  // nil if there is none
-	use       *use                    // nil unless a caller is inside
-	interrupt context.CancelCauseFunc // ends the caller's acquire or work; may be nil
-	kept      *list.Element           // nil unless its grant has been idle
+	grant *grant        // nil if there is none
+	use   *use          // nil unless a caller has the grant
+	kept  *list.Element // nil unless its grant has been idle
+
+	useTime estimate
+	busyAt  time.Time // when the lock was last seen in use
+	owner   string    // who held it then; "" is this Set
 }
 
-// take waits until the caller has the entry of a name for itself. It must call pass then.
-func (s *Set) take(ctx context.Context, name string, waits bool) (*entry, error) {
-	s.mu.Lock()
-	e := s.mu.names[name]
-	switch {
-	case chans.IsClosed(s.closed):
-		s.mu.Unlock()
-		return nil, ErrClosed
-	case e == nil:
-		e = &entry{name: name}
-		s.mu.names[name] = e
-	case e.taken && !waits:
-		s.mu.Unlock()
-		return nil, client.ErrLockHeld
-	case e.taken:
-		turn := make(chan struct{})
-		place := e.queue.PushBack(turn)
-		s.mu.Unlock()
-		return e, s.await(ctx, e, place, turn)
-	}
-	e.taken = true
-	s.mu.Unlock()
-	return e, nil
-}
-
-// await waits in an entry's queue.
-func (s *Set) await(ctx context.Context, e *entry, place *list.Element, turn chan struct{}) (err error) {
-	select {
-	case <-turn:
-		return nil
-	case <-s.closed:
-		err = ErrClosed
-	case <-ctx.Done():
-		err = fmt.Errorf("did not get lock %q: behind another caller of this process: %w", e.name, endOf(ctx))
-	}
+// take gives a caller the idle grant of a name, or else queues it.
+func (s *Set) take(name string, u *use) (queued bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e.use != nil && errors.Is(err, client.ErrTimeout) {
-		err = fmt.Errorf("%w: %w", err, client.ErrLockHeld)
+	if chans.IsClosed(s.closed) {
+		return false, ErrClosed
 	}
-	if chans.IsClosed(turn) {
-		s.pass(e)
-	} else {
-		e.queue.Remove(place)
+	e := s.mu.names[name]
+	if e == nil {
+		e = &entry{name: name}
+		s.mu.names[name] = e
 	}
-	return err
+	u.entry = e
+	switch {
+	case e.use == nil && e.grant != nil:
+		e.use, u.grant = u, e.grant
+		return false, nil
+	case e.use != nil && u.how == byTry:
+		return false, client.ErrLockHeld
+	}
+	u.answer, u.position = make(chan error, 1), u.queue().PushBack(u)
+	s.advance(e)
+	return true, nil
 }
 
-// endOf is the error of a wait whose context has ended. A deadline is a timeout, as in client.Hold.
-func endOf(ctx context.Context) error {
-	if err := ctx.Err(); err != context.DeadlineExceeded {
-		return err
+// requeue puts a caller first in its queue, because the grant that it has got is lost.
+func (s *Set) requeue(u *use) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := u.entry
+	s.retire(e) // the cluster may still have it
+	e.use = nil
+	u.answer, u.position = make(chan error, 1), u.queue().PushFront(u)
+	s.advance(e)
+}
+
+// advance brings an entry into one of its states after a change, or forgets it. It needs the mutex.
+func (s *Set) advance(e *entry) {
+	if chans.IsClosed(s.closed) {
+		e.withdraw()
+		e.waiters.refuseAll(ErrClosed)
+		e.tries.refuseAll(ErrClosed)
 	}
-	return fmt.Errorf("%w: %w", client.ErrTimeout, ctx.Err())
+	switch {
+	case e.use != nil:
+	case e.grant != nil:
+		if e.waiters.Len() > 0 {
+			e.admit(&e.waiters)
+		}
+	case e.waiters.Len()+e.tries.Len() > 0:
+		s.ask(e, &e.waiters)
+		s.ask(e, &e.tries)
+	default:
+		delete(s.mu.names, e.name)
+	}
+}
+
+// admit gives the grant to the next caller of a queue.
+func (e *entry) admit(q *queue) {
+	e.withdraw()
+	u := q.next(e.useTime.enough())
+	e.use, e.owner, u.grant = u, "", e.grant
+	q.answer(u, nil)
+	e.tries.refuseAll(client.ErrLockHeld)
+}
+
+func (e *entry) withdraw() {
+	e.waiters.withdraw(context.Canceled)
+	e.tries.withdraw(context.Canceled)
 }
 
 // pass is handOn for a caller that has not been inside. It needs the mutex.
 func (s *Set) pass(e *entry) {
-	if surplus := s.handOn(e); surplus != nil {
+	if surplus := s.handOn(e, s.clock.Now()); surplus != nil {
 		go surplus.abandon()
 	}
 }
 
 // handOn gives an entry to the next caller, with its grant if that may stay. If too many names are
 // kept then, it returns the grant of another one, for the caller to release. It needs the mutex.
-func (s *Set) handOn(e *entry) (surplus *grant) {
-	e.use, e.interrupt = nil, nil
+func (s *Set) handOn(e *entry, now time.Time) (surplus *grant) {
 	if e.grant != nil && !s.mayStay(e) {
 		s.retire(e)
 	}
-	if next := e.queue.Front(); next != nil {
-		close(e.queue.Remove(next).(chan struct{}))
+	e.use, e.busyAt = nil, now
+	s.advance(e)
+	if e.use != nil || e.grant == nil {
 		return nil
 	}
-	if e.taken = false; e.grant == nil {
-		delete(s.mu.names, e.name)
-		return nil
-	}
-	e.grant.idleSince = s.clock.Now()
+	e.grant.idleSince = now
 	return s.list(e)
 }
 
@@ -115,7 +131,8 @@ func (s *Set) list(e *entry) (surplus *grant) {
 		return nil
 	}
 	oldest := s.mu.kept.Front().Value.(*entry)
-	if s.unlist(oldest); oldest.taken {
+	s.unlist(oldest)
+	if oldest.use != nil {
 		return nil
 	}
 	return s.detach(oldest)
@@ -133,7 +150,8 @@ func (s *Set) detach(e *entry) *grant {
 		s.chill(e.name)
 	}
 	e.grant = nil
-	if s.unlist(e); !e.taken {
+	s.unlist(e)
+	if e.use == nil {
 		delete(s.mu.names, e.name)
 	}
 	return g

@@ -1,28 +1,22 @@
 package mutex
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
-)
-
-const (
-	// keeperPrefix begins the ClientID of a Set with Keep. So a refusal tells a try whether to ask back.
-	keeperPrefix = "mutex-keep"
-	// askBack is how long a try waits for a kept lock.
-	askBack = 500 * time.Millisecond
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // grant is a lock that the cluster has given to a Set.
 type grant struct {
 	held     *client.Held
+	ctx      *sharedContext  // gives its renewals the values of the latest caller
+	starter  context.Context // has the values with which it was acquired
 	since    time.Time
 	wanted   <-chan struct{} // nil if the grant is for one use
 	released func()          // tells the Set; it may be called again
@@ -34,65 +28,51 @@ type grant struct {
 	recalled  bool // its keeper wants it to go
 }
 
-// acquire gets a new grant for an entry that the caller has taken.
-func (s *Set) acquire(ctx context.Context, e *entry, how way) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	s.mu.Lock()
-	if e.grant != nil { // it is lost, but the cluster may still have it
-		s.retire(e)
-	}
-	if chans.IsClosed(s.closed) {
-		s.mu.Unlock()
-		return ErrClosed
-	}
-	e.interrupt = cancel
-	s.running.Begin()
-	s.mu.Unlock()
-	defer s.running.End()
-
-	held, err := s.hold(ctx, e.name, how)
-	if err != nil && context.Cause(ctx) == ErrClosed {
-		return ErrClosed
-	} else if err != nil {
-		return err
-	}
-	s.running.Join()
-	g := &grant{held: held, since: s.clock.Now(), released: sync.OnceFunc(s.running.End)}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e.grant = g
-	if _, cold := s.mu.cold[e.name]; s.keep > 0 && (!cold || e.queue.Len() > 0) {
+// newGrant makes a grant, which the Set and a member that closes wait for until it is released.
+func (s *Set) newGrant(r *request, held *client.Held) *grant {
+	g := &grant{held: held, ctx: r.ctx, starter: r.starter.caller, since: s.clock.Now()}
+	if s.keeps(r.entry) {
 		g.wanted = held.Wanted()
+	}
+	releases := callctx.ReleasesOf(held.Context())
+	releases.Expect(g, grantWork{s, r.entry, g})
+	s.running.Join()
+	g.released = sync.OnceFunc(func() {
+		releases.Done(g)
+		s.running.End()
+	})
+	return g
+}
+
+// adopt gives an entry a new grant, and starts its keeper. It needs the mutex.
+func (s *Set) adopt(e *entry, g *grant) {
+	e.grant = g
+	if g.wanted != nil {
 		s.running.Join()
 		go func() {
 			defer s.running.End()
 			s.tend(e, g)
 		}()
 	}
-	return nil
 }
 
-// hold asks the cluster. A try that finds the lock in use fails with client.ErrLockHeld.
-func (s *Set) hold(ctx context.Context, name string, how way) (*client.Held, error) {
-	if how != byTry {
-		return client.Hold(ctx, s.locks, name, s.terms...)
-	}
-	held, err := client.Hold(ctx, s.locks, name, append(slices.Clip(s.terms), client.NoWait())...)
-	if !errors.Is(err, client.ErrLockHeld) || !mayBeKept(err) {
-		return held, err
-	}
-	held, err = client.Hold(ctx, s.locks, name, append(slices.Clip(s.terms), client.WithWait(askBack))...)
-	if ctx.Err() == nil && errors.Is(err, client.ErrTimeout) || errors.Is(err, client.ErrWaitQueueFull) {
-		return nil, fmt.Errorf("%w: %w", client.ErrLockHeld, err)
-	}
-	return held, err
+// grantWork is the callctx.Work of a grant.
+type grantWork struct {
+	set   *Set
+	entry *entry
+	grant *grant
 }
 
-// mayBeKept reports whether the holder that a refusal names may be a Set with Keep. A policy can hide it.
-func mayBeKept(refusal error) bool {
-	e, ok := errors.AsType[*client.ClientError](refusal)
-	return ok && (strings.Contains(e.Details["owner_id"], keeperPrefix+"-") || e.Details["owner_id"] == "(hidden)")
+// Err is nil while a caller uses the grant, and has not been told to stop.
+func (w grantWork) Err() error {
+	w.set.mu.Lock()
+	u := w.entry.use
+	inUse := w.entry.grant == w.grant && u != nil && u.ctx != nil
+	w.set.mu.Unlock()
+	if !inUse {
+		return errLeft
+	}
+	return cmp.Or(u.ctx.Err(), u.caller.Err())
 }
 
 // isWanted needs the Set's mutex.
@@ -100,6 +80,13 @@ func (g *grant) isWanted() bool { return g.recalled || chans.IsClosed(g.wanted) 
 
 func (g *grant) release(ctx context.Context) error {
 	defer g.released()
+	err := g.held.Release(ctx)
+	if !errors.Is(err, client.ErrNotLockOwner) {
+		return err
+	}
+	// The grant may have been acquired with another caller's identity. If it is over, this makes no call.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(g.starter), releaseGrace)
+	defer cancel()
 	return g.held.Release(ctx)
 }
 

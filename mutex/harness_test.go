@@ -131,3 +131,28 @@ func cancelled() context.Context {
 	cancel()
 	return ctx
 }
+
+func (l lab) within(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(l.Context(), d)
+	l.Cleanup(cancel)
+	return ctx
+}
+
+// holdElsewhere takes a lock in another process, as the client "other".
+func (l lab) holdElsewhere(name string) (release func()) {
+	l.Helper()
+	held, err := client.Hold(l.Context(), l.Client(), name, client.WithClientID("other"))
+	l.must(err)
+	return func() { l.must(held.Release(l.Context())) }
+}
+
+// lasting is work that takes d, unless its context ends.
+func lasting(d time.Duration) func(context.Context, int64) error {
+	return func(ctx context.Context, _ int64) error {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}
+}

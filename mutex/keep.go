@@ -7,6 +7,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // The rules of Keep: how long a grant stays after its first use.
@@ -19,16 +20,26 @@ const (
 	laterLooks = 10 * time.Second
 )
 
+// keeps reports whether a new grant of an entry is for more than one use.
+func (s *Set) keeps(e *entry) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, cold := s.mu.cold[e.name]
+	return s.keep > 0 && (!cold || e.waiters.Len() > 1)
+}
+
 // mayStay reports whether an entry's grant is there for the next caller. It needs the mutex.
 func (s *Set) mayStay(e *entry) bool {
 	g := e.grant
 	switch {
+	case g.uses == 0 && e.waiters.Len() > 0: // its first caller has just left
+		return true
 	case g.wanted == nil || chans.IsClosed(s.closed):
 		return false
 	case !g.isWanted():
 		return true
 	}
-	return e.queue.Len() > 0 && s.clock.Now().Sub(g.since) < s.turn
+	return e.waiters.Len() > 0 && s.clock.Now().Sub(g.since) < s.turn
 }
 
 // chill stops keeping a name for a while: to ask it back costs more than keeping it has saved.
@@ -65,6 +76,7 @@ func (s *Set) tend(e *entry, g *grant) {
 	case <-g.wanted:
 	case <-g.held.Done():
 	case <-s.closed:
+	case <-callctx.ReleasesOf(g.held.Context()).Closing():
 	}
 	idle.Stop()
 	look.Stop()
@@ -75,7 +87,8 @@ func (s *Set) tend(e *entry, g *grant) {
 func (s *Set) recall(e *entry, g *grant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g.recalled = true; e.grant == g && !e.taken {
+	g.recalled = true
+	if e.grant == g && e.use == nil {
 		s.retire(e)
 	}
 }
@@ -87,7 +100,7 @@ func (s *Set) expire(e *entry, g *grant) time.Duration {
 	if e.grant != g {
 		return 0
 	}
-	if e.taken {
+	if e.use != nil {
 		return s.keep
 	}
 	if left := s.keep - s.clock.Now().Sub(g.idleSince); left > 0 {

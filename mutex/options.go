@@ -15,10 +15,10 @@ const MaxKept = 1000
 type Option func(*options)
 
 type options struct {
-	ttl, turn     time.Duration
-	keep, maxHold time.Duration // 0 is none
-	metadata      map[string]string
-	bad           error
+	ttl, turn           time.Duration
+	keep, maxHold, wait time.Duration // 0 is none
+	metadata            map[string]string
+	bad                 error
 }
 
 // Keep lets a grant stay for up to d after its last use. The next caller of the same Set then
@@ -45,6 +45,13 @@ func Keep(d time.Duration) Option {
 // The default is 10 ms. The caller that is inside at that time is not interrupted.
 func WithTurn(d time.Duration) Option {
 	return func(o *options) { o.turn = o.positive("turn", d) }
+}
+
+// WithWait limits how long a caller waits for a name, but not its work. The default is to wait until
+// the caller's context ends. After d the error is client.ErrTimeout. If somebody uses the name, it is
+// also client.ErrLockHeld.
+func WithWait(d time.Duration) Option {
+	return func(o *options) { o.wait = o.positive("wait", d) }
 }
 
 // WithTTL is client.WithTTL for each lock. The default is 30 s.

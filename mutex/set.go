@@ -22,22 +22,32 @@ var (
 	ErrClosed = errors.New("set of mutexes is closed")
 )
 
+// releaseGrace is how long the Set waits for a release that no caller's context bounds.
+const releaseGrace = 5 * time.Second
+
 // Set has a mutex for each name. The name is that of the lock in the cluster. Mutexes are not
 // reentrant. All methods may be called from any number of goroutines.
+//
+// The callers of a name share one request to the cluster. The Set's calls have the context values
+// of a caller that waits or is inside, or else of the last one. If those values are credentials,
+// all callers of a name should have the same identity.
 type Set struct {
 	options
-	locks client.RaftLockClient
-	clock clock.Clock
-	terms []client.HoldOption
+	locks    client.RaftLockClient
+	clock    clock.Clock
+	terms    []client.HoldOption
+	clientID string
 
 	closed  chan struct{}     // is closed under mu
-	running *inflight.Counter // acquires, grants until they are released, and keepers
+	running *inflight.Counter // requests, grants until they are released, and keepers
 
 	mu struct {
 		sync.Mutex
 		names map[string]*entry      // those with a caller or a grant
 		kept  list.List              // of *entry, by the end of their last use; it has all idle ones
 		cold  map[string]clock.Timer // those that are not kept until their timer fires
+
+		requests uint64 // so far
 	}
 }
 
@@ -51,14 +61,19 @@ func New(locks client.RaftLockClient, opts ...Option) *Set {
 	}
 	s.terms = []client.HoldOption{client.WithTTL(s.ttl), client.WithMetadata(s.metadata)}
 	if s.keep > 0 {
-		s.terms = append(s.terms, client.WithClientID(client.NewClientID(keeperPrefix)))
+		s.clientID = client.NewClientID(keeperPrefix)
+	} else {
+		s.clientID = client.NewClientID("")
 	}
 	s.mu.names, s.mu.cold = map[string]*entry{}, map[string]clock.Timer{}
 	return s
 }
 
-// Do calls fn while it holds a name. It waits until ctx ends. fn and the errors are as in client.Do:
-// fn must stop when its context ends, and send the token with every write.
+// Do calls fn while it holds a name. It waits until ctx ends, or for the time of WithWait. fn and the
+// errors are as in client.Do: fn must stop when its context ends, and send the token with every write.
+//
+// Callers are served in order, but one whose deadline is too near for a typical use of the name lets
+// others pass. If nobody has enough time, the caller with the latest deadline gets the lock.
 func (s *Set) Do(ctx context.Context, name string, fn func(ctx context.Context, token int64) error) (err error) {
 	if fn == nil {
 		return badArgument("fn", nil, "must not be nil")
@@ -88,7 +103,8 @@ func (s *Set) Lock(ctx context.Context, name string) error {
 }
 
 // TryLock is Lock, but reports false if somebody uses the name. If another Set keeps it, TryLock asks it
-// back, and waits up to half a second. That may not be enough with members of an older build.
+// back. It waits for half a second plus five times the cluster's response time, and 3 s at most. That
+// may not be enough with members of an older build. An outage is an error.
 func (s *Set) TryLock(ctx context.Context, name string) (bool, error) {
 	_, err := s.enter(ctx, name, byTry)
 	if errors.Is(err, client.ErrLockHeld) {
@@ -152,11 +168,14 @@ func (s *Set) lockedUse(name string) (*use, error) {
 
 // Close releases all locks. It ends the waits and the holders' contexts with ErrClosed, and
 // waits until the holders have left. If ctx ends first, it returns an error, and they keep their
-// locks until they leave: their work may go on. Releases can take up to 5 s beyond ctx.
+// locks until they leave: their work may go on. Close waits for releases for up to 5 s beyond ctx.
+// After that, they go on in the background.
 //
 // Close may be called again. It does not close the client.
 func (s *Set) Close(ctx context.Context) error {
-	s.shut()
+	for _, u := range s.shut() {
+		u.cancel(ErrClosed)
+	}
 	done := s.running.Busy.Done()
 	select {
 	case <-done:
@@ -166,12 +185,12 @@ func (s *Set) Close(ctx context.Context) error {
 	if inside := s.countInside(); inside > 0 {
 		return fmt.Errorf("close mutexes: %d are still in use: %w", inside, ctx.Err())
 	}
-	<-done
+	s.clock.Sleep(s.running.Busy, releaseGrace)
 	return nil
 }
 
-// shut refuses new callers, tells the others, and releases what is idle.
-func (s *Set) shut() {
+// shut refuses new callers, ends the waits, and releases what is idle. It returns who is at work.
+func (s *Set) shut() (working []*use) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !chans.IsClosed(s.closed) {
@@ -179,10 +198,11 @@ func (s *Set) shut() {
 		s.running.Close()
 	}
 	for _, e := range s.mu.names {
-		if e.interrupt != nil {
-			e.interrupt(ErrClosed)
+		s.advance(e)
+		if e.use != nil && e.use.ctx != nil {
+			working = append(working, e.use)
 		}
-		if !e.taken {
+		if e.use == nil && e.grant != nil {
 			s.retire(e)
 		}
 	}
@@ -190,6 +210,7 @@ func (s *Set) shut() {
 		timer.Stop()
 	}
 	clear(s.mu.cold)
+	return working
 }
 
 func (s *Set) countInside() (inside int) {

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/mutex"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // These are the methods of certmagic's Locker and TryLocker.
@@ -255,7 +257,7 @@ func TestCloseDoesNotWaitForEver(t *testing.T) {
 
 func TestBadArguments(t *testing.T) {
 	bubble(t, func(l lab) {
-		for _, opt := range []mutex.Option{mutex.Keep(0), mutex.WithTurn(-1), mutex.WithTTL(0), mutex.WithMaxHold(0), mutex.WithMetadata(map[string]string{"": "x"})} {
+		for _, opt := range []mutex.Option{mutex.Keep(0), mutex.WithTurn(-1), mutex.WithTTL(0), mutex.WithMaxHold(0), mutex.WithWait(0), mutex.WithMetadata(map[string]string{"": "x"})} {
 			l.is("an option", l.process(opt).Lock(l.Context(), "a"), client.ErrInvalidArgument)
 		}
 		p := l.process()
@@ -266,4 +268,68 @@ func TestBadArguments(t *testing.T) {
 			l.Errorf("%d names are remembered", p.Names())
 		}
 	})
+}
+
+func TestCloseKeepsItsTimeLimitBehindAnUnlock(t *testing.T) {
+	bubble(t, func(l lab) {
+		p := l.process()
+		l.must(p.Lock(l.Context(), "a"))
+		p.machine.Cut()
+		unlocked := start(func() error { return p.Unlock(l.Context(), "a") })
+		begun := time.Now()
+		l.must(p.Close(l.within(time.Second)))
+		if took := time.Since(begun); took > 6*time.Second {
+			l.Errorf("Close has taken %v", took)
+		}
+		p.machine.Mend()
+		l.must(<-unlocked)
+	})
+}
+
+func TestMemberThatClosesHandsOverTheLocksOfASet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.Deploy(t, 3)
+		leaving, staying := d.Instances()[0], d.Instances()[1]
+		set := mutex.New(struct{ client.RaftLockClient }{leaving.Client()}, mutex.Keep(time.Hour))
+		defer set.Close(t.Context())
+		if err := set.Do(t.Context(), "idle", nothing); err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		go set.Do(t.Context(), "working", lasting(time.Hour))
+		go set.Do(ctx, "stopping", func(ctx context.Context, _ int64) error {
+			<-ctx.Done()
+			time.Sleep(time.Second)
+			return nil
+		})
+		time.Sleep(time.Second)
+		stop()
+		d.Stop(leaving)
+		for name, want := range map[string]error{"idle": nil, "stopping": nil, "working": client.ErrLockHeld} {
+			if err := client.Do(t.Context(), staying.Client(), name, nothing, client.NoWait()); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", name, err, want)
+			}
+		}
+	})
+}
+
+// askingContext is a user's context type that calls the Set.
+type askingContext struct {
+	context.Context
+	set *mutex.Set
+}
+
+func (c askingContext) Done() <-chan struct{} {
+	_, _, _ = c.set.Holder("a")
+	return c.Context.Done()
+}
+
+func TestSetCancelsWorkOutsideItsMutex(t *testing.T) {
+	eachKind(t, func(l lab, p process) {
+		do := func() error { return p.Do(askingContext{l.Context(), p.Set}, "a", lasting(time.Hour)) }
+		l.is("at WithMaxHold", do(), client.ErrMaxHold)
+		done := start(do)
+		l.must(p.Close(l.Context()))
+		l.is("at Close", <-done, context.Canceled)
+	}, mutex.WithMaxHold(time.Second))
 }

@@ -2,9 +2,11 @@ package mutex
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -23,82 +25,94 @@ const (
 	byTry
 )
 
-// use is the stay of one caller under a grant.
+// use is one caller: first its wait, and then its stay under a grant.
 type use struct {
-	entry  *entry
-	grant  *grant
-	caller context.Context // with which it came
-	ctx    context.Context // of its work
-	cancel context.CancelCauseFunc
+	how       way
+	caller    context.Context // with which it came
+	deadline  time.Time       // of its work; zero if there is none
+	waitUntil time.Time       // by WithWait; zero until it waits
+	entry     *entry
+	begun     time.Time
 
-	// The Set's mutex guards these.
-	byName bool         // it waits for an Unlock
-	limit  *clock.Timer // nil without WithMaxHold
-	lost   error        // why the Set has ended it; the grant knows of other losses
+	// These are set under the Set's mutex.
+	position *list.Element // nil unless it is queued
+	answer   chan error    // gets one value when somebody else takes it from the queue
+	grant    *grant
+	ctx      context.Context         // of its work; nil until that begins
+	cancel   context.CancelCauseFunc // calls the caller's context, so never call it under the mutex
+	byName   bool                    // it waits for an Unlock
+	limit    *clock.Timer            // nil without WithMaxHold
+	lost     error                   // why the Set has ended it; the grant knows of other losses
 }
 
-// enter waits for the callers before this one, and then for a grant unless one is kept.
-func (s *Set) enter(ctx context.Context, name string, how way) (u *use, err error) {
+func (u *use) queue() *queue {
+	if u.how == byTry {
+		return &u.entry.tries
+	}
+	return &u.entry.waiters
+}
+
+// enter waits until the caller has a grant for itself.
+func (s *Set) enter(ctx context.Context, name string, how way) (*use, error) {
 	if s.bad != nil {
 		return nil, s.bad
 	}
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("did not get lock %q: %w", name, endOf(ctx))
+	if err := ctx.Err(); err != nil {
+		return nil, endedError(name, err)
 	}
-	e, err := s.take(ctx, name, how != byTry)
+	u := &use{how: how, caller: ctx}
+	if how == byDo { // the deadline of Lock limits only the wait
+		u.deadline, _ = ctx.Deadline()
+	}
+	queued, err := s.take(name, u)
+	if queued {
+		err = s.await(u)
+	}
+	// This process may have been paused, and no timer has told of that yet.
+	for err == nil && u.grant.held.Err() != nil {
+		s.requeue(u)
+		err = s.await(u)
+	}
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if u == nil { // also if a wrapper of the client panics
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.pass(e)
-		}
-	}()
-	// This process may have been paused, and no timer has told of that yet.
-	if e.grant == nil || e.grant.held.Err() != nil {
-		if err := s.acquire(ctx, e, how); err != nil {
-			return nil, err
-		}
-	}
-	return s.begin(ctx, e, how)
+	return u, s.begin(u)
 }
 
-// begin starts a use of the entry's grant.
-func (s *Set) begin(ctx context.Context, e *entry, how way) (*use, error) {
-	u := &use{entry: e, grant: e.grant, caller: ctx, byName: how != byDo}
-	if u.byName {
-		ctx = context.WithoutCancel(ctx)
+// begin starts the work of a caller that has the entry.
+func (s *Set) begin(u *use) error {
+	parent := u.caller
+	if u.how != byDo {
+		parent = context.WithoutCancel(parent)
 	}
-	u.ctx, u.cancel = u.grant.held.Bind(ctx)
+	u.grant.ctx.lender.Store(u)
+	u.begun = s.clock.Now()
+	work, cancel := u.grant.held.Bind(parent)
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if chans.IsClosed(s.closed) {
-		u.cancel(ErrClosed)
-		return nil, ErrClosed
+		s.pass(u.entry)
+		s.mu.Unlock()
+		cancel(ErrClosed)
+		return ErrClosed
 	}
-	e.use, e.interrupt = u, u.cancel
+	u.ctx, u.cancel, u.byName = work, cancel, u.how != byDo
 	u.grant.uses++
 	if s.maxHold > 0 {
 		u.limit = new(s.clock.AfterFunc(s.maxHold, func() { s.overstay(u) }))
 	}
-	return u, nil
+	s.mu.Unlock()
+	return nil
 }
 
 // overstay ends a use at the time of WithMaxHold, and its grant one TTL later.
 func (s *Set) overstay(u *use) {
+	why := fmt.Errorf("%w: %w, %v", client.ErrLockLost, client.ErrMaxHold, s.maxHold)
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if u.entry.use == u {
-		u.lose(fmt.Errorf("%w: %w, %v", client.ErrLockLost, client.ErrMaxHold, s.maxHold))
+		u.lost = why
 		u.limit = new(s.clock.AfterFunc(s.ttl, u.grant.abandon))
 	}
-}
-
-// lose needs the Set's mutex.
-func (u *use) lose(why error) {
-	u.lost = cmp.Or(u.lost, why)
+	s.mu.Unlock()
 	u.cancel(why)
 }
 
@@ -106,14 +120,17 @@ func (u *use) lose(why error) {
 // that has ended. It returns how the lock was lost, and how that release has failed.
 func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure error) {
 	e, g := u.entry, u.grant
-	if u.ctx.Err() != nil {
+	interrupted := u.ctx.Err() != nil
+	if interrupted {
 		succeeded = false
 		if err := g.held.Err(); errors.Is(err, client.ErrLockLost) {
 			loss = err
 		}
 	}
 	u.cancel(errLeft)
+	now := s.clock.Now()
 	s.mu.Lock()
+	e.useTime.add(now.Sub(u.begun), interrupted)
 	if u.limit != nil {
 		u.limit.Stop()
 	}
@@ -122,7 +139,7 @@ func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure 
 	if !stays {
 		s.detach(e)
 	}
-	surplus := s.handOn(e) // before the release, so that the next acquire can share its commit
+	surplus := s.handOn(e, now) // before the release, so that the next acquire can share its commit
 	s.mu.Unlock()
 	if surplus != nil { // not in the background, so that grants do not come faster than they go
 		surplus.abandon()

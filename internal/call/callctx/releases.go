@@ -19,8 +19,38 @@ const (
 // closes can let those finish that are about to free a lock. The zero value is ready, and its
 // methods may be called concurrently.
 type Releases struct {
-	mu   sync.Mutex
-	open map[any]context.Context // nil for a call of Release
+	mu      sync.Mutex
+	open    map[any]Work  // nil for a call of Release
+	closing chan struct{} // nil until it is needed
+}
+
+// Work is what runs under a lock, such as its context. The release is due once Err is not nil.
+type Work interface{ Err() error }
+
+// ReleasesKey is the key under which the context of a hold has the Releases of its client.
+type ReleasesKey struct{}
+
+// ReleasesOf is nil unless a client of this module has made the hold.
+func ReleasesOf(hold context.Context) *Releases {
+	r, _ := hold.Value(ReleasesKey{}).(*Releases)
+	return r
+}
+
+// Closing is closed when Await begins, so that idle locks can be released. It is nil on nil.
+func (r *Releases) Closing() <-chan struct{} {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.closingLocked()
+}
+
+func (r *Releases) closingLocked() chan struct{} {
+	if r.closing == nil {
+		r.closing = make(chan struct{})
+	}
+	return r.closing
 }
 
 // Releaser is a client that has Releases.
@@ -28,14 +58,14 @@ type Releaser interface{ Releases() *Releases }
 
 // Expect notes a release, until Done is called with the same pointer. It comes after the end of
 // work, or now if work is nil. Both do nothing on nil.
-func (r *Releases) Expect(key any, work context.Context) {
+func (r *Releases) Expect(key any, work Work) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.open == nil {
-		r.open = map[any]context.Context{}
+		r.open = map[any]Work{}
 	}
 	r.open[key] = work
 }
@@ -53,6 +83,11 @@ func (r *Releases) Done(key any) {
 // Await returns when no release is under way or due, after ReleaseWait, or when ended is closed.
 // Work that goes on is not waited for. Nor is work that begins later, so a steady load delays nothing.
 func (r *Releases) Await(ended <-chan struct{}) {
+	r.mu.Lock()
+	if closing := r.closingLocked(); !chans.IsClosed(closing) {
+		close(closing)
+	}
+	r.mu.Unlock()
 	if len(r.snapshot()) == 0 {
 		return
 	}
@@ -63,13 +98,13 @@ func (r *Releases) Await(ended <-chan struct{}) {
 	}
 }
 
-func (r *Releases) snapshot() map[any]context.Context {
+func (r *Releases) snapshot() map[any]Work {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.open)
 }
 
-func (r *Releases) anyDue(known map[any]context.Context) bool {
+func (r *Releases) anyDue(known map[any]Work) bool {
 	for key, work := range known {
 		if (work == nil || work.Err() != nil) && r.has(key) {
 			return true

@@ -1,0 +1,35 @@
+package mutex
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+// sharedContext is the context of a request, and gives the calls of its grant their values. It
+// outlives each caller, so it has no deadline, and borrows the values of one who is still there.
+type sharedContext struct {
+	lender atomic.Pointer[use]
+	life   context.Context
+	// end takes context.Canceled or context.DeadlineExceeded, which becomes Err. It calls no other context.
+	end context.CancelCauseFunc
+}
+
+func newSharedContext(lender *use) *sharedContext {
+	c := new(sharedContext)
+	c.life, c.end = context.WithCancelCause(context.Background())
+	c.lender.Store(lender)
+	return c
+}
+
+func (c *sharedContext) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (c *sharedContext) Done() <-chan struct{}       { return c.life.Done() }
+func (c *sharedContext) Err() error                  { return context.Cause(c.life) }
+
+// Value hides the lender's cancellation, which package context looks up as a value.
+func (c *sharedContext) Value(key any) any {
+	return context.WithoutCancel(c.lender.Load().caller).Value(key)
+}
+
+// AfterFunc spares package context a goroutine for each child.
+func (c *sharedContext) AfterFunc(f func()) (stop func() bool) { return context.AfterFunc(c.life, f) }

@@ -1,0 +1,186 @@
+package mutex_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/mutex"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+func TestSetKeepsItsPositionWhileAnyCallerWaits(t *testing.T) {
+	eachKind(t, func(l lab, p process) {
+		release := l.holdElsewhere("a")
+		first := start(func() error { return p.Lock(l.within(time.Second), "a") })
+		rival := start(func() error { return client.Do(l.Context(), l.Client(), "a", nothing) })
+		second := start(func() error { return p.Lock(l.Context(), "a") })
+		l.is("the first caller", <-first, client.ErrLockHeld)
+		time.Sleep(soon)
+		release()
+		l.must(<-second)
+		if n := p.machine.acquires.Load(); n != 1 || len(rival) > 0 {
+			l.Errorf("%d acquires, and %d rivals have passed", n, len(rival))
+		}
+		l.must(p.Unlock(l.Context(), "a"))
+		l.must(<-rival)
+	})
+}
+
+func TestLastCallerWithdrawsTheRequest(t *testing.T) {
+	eachKind(t, func(l lab, p process) {
+		defer l.holdElsewhere("a")()
+		l.is("Lock", p.Lock(l.within(time.Second), "a"), client.ErrLockHeld)
+		if n := l.look("a").WaiterCount; n != 0 || p.Names() != 0 {
+			l.Errorf("%d waiters and %d names are left", n, p.Names())
+		}
+	})
+}
+
+// In the backlog, the oldest caller always has less time left than a commit takes.
+func TestKeptNameRecoversFromALongWait(t *testing.T) {
+	bubble(t, func(l lab) {
+		for i := range 3 {
+			l.DelayDisk(i, 10*time.Millisecond, 0)
+		}
+		p := l.process(mutex.Keep(time.Second))
+		time.AfterFunc(600*time.Millisecond, l.holdElsewhere("a"))
+		served := offer(2*time.Second, time.Second/2000, 500*time.Millisecond, func(ctx context.Context) error { return p.Do(ctx, "a", nothing) })
+		if served < 1800 {
+			l.Errorf("%d of about 2000 calls are served", served)
+		}
+	})
+}
+
+// credential is a context value, and its own key.
+type credential struct {
+	identity string
+	until    time.Time
+}
+
+func (l lab) as(identity string, valid time.Duration) context.Context {
+	return context.WithValue(l.within(valid), credential{}, credential{identity, time.Now().Add(valid)})
+}
+
+// guarded checks the credential of each write, and puts its identity before the ClientID, as a member does.
+type guarded struct{ *testcluster.Client }
+
+func authorize[Req, Res any](ctx context.Context, req *Req, clientID *string, call func(context.Context, *Req) (*Res, error)) (*Res, error) {
+	c, _ := ctx.Value(credential{}).(credential)
+	if time.Now().After(c.until) {
+		time.Sleep(3 * soon)
+		return nil, client.ErrPermissionDenied
+	}
+	*clientID = c.identity + *clientID
+	return call(ctx, req)
+}
+
+func (g guarded) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return authorize(ctx, req, &req.ClientID, g.Client.Acquire)
+}
+
+func (g guarded) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	return authorize(ctx, req, &req.ClientID, g.Client.Renew)
+}
+
+func (g guarded) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return authorize(ctx, req, &req.ClientID, g.Client.Release)
+}
+
+func TestKeptGrantRenewsWithItsLatestCallersValues(t *testing.T) {
+	bubble(t, func(l lab) {
+		set := mutex.New(guarded{l.Client()}, mutex.Keep(time.Second), mutex.WithTTL(3*time.Second))
+		for range 10 {
+			l.must(set.Do(l.as("web", 2*time.Second), "a", lasting(time.Second)))
+		}
+		l.must(set.Close(l.Context()))
+		l.wantHeld("a", false)
+	})
+}
+
+func TestDeniedCallerFailsAlone(t *testing.T) {
+	bubble(t, func(l lab) {
+		set := mutex.New(guarded{l.Client()})
+		denied := start(func() error { return set.Do(l.Context(), "a", nothing) })
+		l.must(set.Do(l.as("web", time.Minute), "a", nothing))
+		l.is("a caller without a credential", <-denied, client.ErrPermissionDenied)
+		gone := start(func() error { return set.Do(l.within(2*soon), "a", nothing) })
+		l.must(set.Do(l.as("web", time.Minute), "a", nothing))
+		l.is("one that leaves before the denial", <-gone, client.ErrTimeout)
+	})
+}
+
+func TestGrantOfAnotherIdentityIsReleased(t *testing.T) {
+	bubble(t, func(l lab) {
+		set, release := mutex.New(guarded{l.Client()}), l.holdElsewhere("a")
+		ctx, cancel := context.WithCancel(l.as("web", time.Minute))
+		first := start(func() error { return set.Do(ctx, "a", nothing) })
+		second := start(func() error { return set.Do(l.as("batch", time.Minute), "a", nothing) })
+		cancel()
+		l.is("the first caller", <-first, context.Canceled)
+		release()
+		l.must(<-second)
+		l.wantHeld("a", false)
+	})
+}
+
+type panicking struct{ client.RaftLockClient }
+
+func (panicking) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {
+	panic("broken")
+}
+
+func TestPanicOfTheClientReachesTheCaller(t *testing.T) {
+	set := mutex.New(panicking{})
+	defer set.Close(t.Context())
+	defer func() {
+		if got := recover(); got != "broken" || set.Names() != 0 {
+			t.Errorf("recovered %v, and %d names are remembered", got, set.Names())
+		}
+	}()
+	_ = set.Lock(t.Context(), "a")
+}
+
+func TestTryLockTellsAnOutageFromABusyLock(t *testing.T) {
+	eachKind(t, func(l lab, p process) {
+		release := l.holdElsewhere("a")
+		waiter := start(func() error { return p.Do(l.Context(), "a", nothing) })
+		if got, err := p.TryLock(l.Context(), "a"); got || err != nil {
+			l.Errorf("a try behind a waiter: got %v, %v", got, err)
+		}
+		p.machine.Cut()
+		var tries []<-chan error
+		for _, name := range []string{"a", "a", "free", "free", "free"} {
+			tries = append(tries, start(func() error { _, err := p.TryLock(l.within(2*time.Second), name); return err }))
+		}
+		for _, done := range tries {
+			l.is("a try in an outage", <-done, client.ErrTimeout)
+		}
+		p.machine.Mend()
+		release()
+		l.must(<-waiter)
+	})
+}
+
+func TestTryLockAsksBackFromAnotherRegion(t *testing.T) {
+	for _, trip := range []time.Duration{80 * time.Millisecond, 140 * time.Millisecond} {
+		for _, fromLeader := range []int{0, 2} {
+			bubble(t, func(l lab) {
+				leader := l.Leader()
+				l.Delay(testcluster.Everyone, testcluster.Everyone, trip/2, 0)
+				keeper, trier := mutex.New(l.ClientOn((leader+1)%3), mutex.Keep(time.Minute)), mutex.New(l.ClientOn((leader+fromLeader)%3))
+				l.must(keeper.Do(l.Context(), "idle", nothing))
+				l.must(keeper.Lock(l.Context(), "busy"))
+				for name, want := range map[string]bool{"idle": true, "busy": false} {
+					if got, err := trier.TryLock(l.Context(), name); got != want || err != nil {
+						l.Errorf("%s, with round trips of %v: got %v, %v", name, trip, got, err)
+					}
+				}
+				_ = trier.Unlock(l.Context(), "idle")
+				l.must(keeper.Unlock(l.Context(), "busy"))
+				l.must(keeper.Close(l.Context()))
+			})
+		}
+	}
+}

@@ -44,9 +44,7 @@ func Example_cut() {
 			defer held.Release(t.Context())
 
 			first.Cut()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // the TTL is 30 s
-			defer cancel()
-			err = client.Do(ctx, second, "invoices", func(_ context.Context, token int64) error {
+			err = client.Do(t.Context(), second, "invoices", func(_ context.Context, token int64) error {
 				if !errors.Is(held.Err(), client.ErrLockLost) {
 					t.Error("the first machine still believes that it holds the lock")
 				}
@@ -54,7 +52,7 @@ func Example_cut() {
 					t.Errorf("token %d follows token %d", token, held.Token())
 				}
 				return nil
-			})
+			}, client.WithWait(time.Minute)) // the TTL is 30 s
 			if err != nil {
 				t.Error(err)
 			}

@@ -53,6 +53,13 @@ func Transfer(ctx context.Context, locks client.RaftLockClient, from, to string,
 		client.WithWait(5*time.Second))
 }
 
+// Reserve has 5 s for the wait and the work together. It leaves at least 3 s of that to the work.
+func Reserve(ctx context.Context, locks client.RaftLockClient, reserve Work) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return client.Do(ctx, locks, "stock", reserve, client.WithWait(2*time.Second))
+}
+
 // Migrate is called by every instance at its start. up applies the migrations that are missing.
 func Migrate(ctx context.Context, locks client.RaftLockClient, up Work) error {
 	return client.Do(ctx, locks, "migrations", up,

@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"os"
 	"regexp"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -191,6 +193,26 @@ func TestTransfer(t *testing.T) {
 		})
 		if transfers.all != 6 || transfers.most != 1 {
 			t.Errorf("%d transfers, up to %d at a time", transfers.all, transfers.most)
+		}
+	})
+}
+
+func TestReserveInterruptsNoWorkInABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var refused atomic.Int32
+		together(t, 6, func(_ int, locks *testcluster.Client) error {
+			err := Reserve(t.Context(), locks, func(ctx context.Context, _ int64) error {
+				time.Sleep(1500 * time.Millisecond)
+				return ctx.Err()
+			})
+			if !errors.Is(err, client.ErrLockHeld) {
+				return err
+			}
+			refused.Add(1)
+			return nil
+		})
+		if refused.Load() != 4 {
+			t.Errorf("%d of 6 were refused, want 4", refused.Load())
 		}
 	})
 }

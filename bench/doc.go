@@ -19,15 +19,14 @@
 // Systems take turns, each with a new process, fresh data and a warm-up. CPU includes clients and
 // servers. Clusters share one process with the workers, except in a failover and with a silent leader.
 //
-// The figures of the targets, including those in the README's text, are measured in every round. The
-// others get a fifth of the time in every second round, so they are less exact. Among those are all
-// refusals, and the rates of raw remote calls, pipelined Redis, hashicorp/raft and etcd.
+// Each figure is measured in every round, and each rate for the same time.
 //
 // # Systems
 //
 //   - raftlock with Join: three instances with a secret, as in the README. The workers call
 //     Member.Client. Under load, they pay for TLS, and for a client that can move each call to
 //     another member.
+//   - The fleet: the same cluster, and a remote client for each worker, up to 256 clients.
 //   - The other rows of raftlock: InitialCluster and default settings. "In process" is the leader's
 //     process. Only the row "TLS" has TLS. It is mutual, also between members. Do has default options.
 //   - Redis: one server, appendfsync always, bsm/redislock, and a connection for each worker.
@@ -47,9 +46,8 @@
 // Meanwhile, the same client holds another lock with a TTL of 10 s. Only a longer -overload tests
 // that holder hard.
 //
-// Redis gets 1 024 connections, and a deadline does not interrupt a call that has one. etcd runs only
-// in the first round. The row "HTTP" calls APIHandler without a connection. The rows with 40 callers
-// to a client have fewer callers, because 200 such clients and the members do not fit on two cores.
+// Redis gets 1 024 connections, and a deadline does not interrupt a call that has one. The row "HTTP"
+// calls APIHandler without a connection. The fleet has 256 clients. On the one lock, 40 callers share a client.
 //
 // A caller is normal again when it makes 20 pairs in a row, each within 100 ms. We take the time to
 // the end of its last slower pair, and give up after 30 s.

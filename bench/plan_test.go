@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -109,5 +110,22 @@ func TestMissingRedisIsLeftOut(t *testing.T) {
 	wantAll(t, warnings.String(), "Redis is LEFT OUT: install redis-server")
 	if err != nil || len(chosen) != 1 || chosen[0].name != "remote" {
 		t.Errorf("chose %+v (error: %v)", chosen, err)
+	}
+}
+
+func TestEveryRateGetsTheStatedTimeInEveryRound(t *testing.T) {
+	p := plan{parts: []part{rates}, workers: []int{1, 256}, refusers: 4, duration: time.Second}
+	for _, s := range systems {
+		if !s.isIn(rates) || s.commit != "" {
+			continue
+		}
+		for round := range 2 {
+			for _, l := range p.loads() {
+				stated := func(m measurement) bool { return m.load() == l && m.Duration == p.duration }
+				if !slices.ContainsFunc(p.turn(s, round).Measurements, stated) {
+					t.Errorf("%s, round %d: %v is not measured for %v", s.name, round, l, p.duration)
+				}
+			}
+		}
 	}
 }

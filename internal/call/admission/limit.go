@@ -33,11 +33,11 @@ const (
 // more places, and a busy cluster gets fewer.
 type limit struct {
 	size float64
-	// base is how long an answer takes with up to lowLimit calls; 0 before the first one. If it is
-	// too short, the limit shrinks to lowLimit, where each answer corrects it.
+	// base is how long an answer takes at the floor, or below; 0 before the first one. If it is
+	// too short, the limit shrinks to its floor, where each answer corrects it.
 	base time.Duration
 	// normal is the same without congestion. On a slow cluster, lowLimit calls already delay each other.
-	// If it is too short, the limit shrinks to minLimit.
+	// If it is too short, the limit shrinks to the least.
 	normal  time.Duration
 	answers int // up to firstAnswers
 	// congested is the time of the latest sign of congestion.
@@ -81,6 +81,9 @@ func (l *limit) floor() float64 {
 	return lowLimit
 }
 
+// least is how far timeouts lower the limit.
+func (l *limit) least() float64 { return min(minLimit, l.floor()) }
+
 // whileOverdue is the limit while all open calls are overdue. Without it, a burst would pass
 // the gates of many clients whole, before the first slow answer lowers their limits.
 func (l *limit) whileOverdue() float64 { return min(l.size, maxGrowth*l.floor()) }
@@ -93,10 +96,8 @@ func (l *limit) measure(s sample) (gradient float64) {
 		l.base = min(cmp.Or(l.base, s.took), s.took)
 		l.normal = l.base
 	}
-	light := s.calls <= lowLimit && !l.member.Overloaded
-	l.base = estimate(l.base, s.took, light)
-	least := s.calls <= 2*minLimit // each call may be followed by its withdrawal
-	l.normal = estimate(l.normal, s.took, light && (least || !s.wanted))
+	l.base = estimate(l.base, s.took, l.isLight(s, l.floor()))
+	l.normal = estimate(l.normal, s.took, l.isLight(s, l.least()))
 	gradient = min(float64(l.target())/float64(s.took), maxGrowth)
 	if l.member.Overloaded {
 		gradient = min(gradient, backOff)
@@ -123,6 +124,12 @@ func (l *limit) answered(s sample) {
 	}
 }
 
+// isLight reports whether an answer came under a light load. While callers wait, that takes a limit
+// that is down at its bottom. Otherwise many clients would take each other's load for normal.
+func (l *limit) isLight(s sample, bottom float64) bool {
+	return !l.member.Overloaded && s.calls <= lowLimit && (!s.wanted || l.size < bottom+0.5)
+}
+
 // estimate is a moving average of answer times. Only an answer under a light load can raise it.
 func estimate(average, took time.Duration, light bool) time.Duration {
 	if light || took < average {
@@ -138,7 +145,7 @@ func (l *limit) missed(s sample) (congested bool) {
 		return false
 	}
 	l.noteCongestion(s)
-	l.size = max(l.size-0.5, min(minLimit, l.floor(), l.size)) // if all calls of a round trip miss, it halves
+	l.size = max(l.size-0.5, min(l.least(), l.size)) // if all calls of a round trip miss, it halves
 	return true
 }
 

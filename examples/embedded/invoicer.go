@@ -14,7 +14,12 @@ import (
 type invoicer struct {
 	id    string
 	locks client.RaftLockClient
-	book  *book
+	book  invoiceWriter
+}
+
+// invoiceWriter is a book. A test puts its own in between.
+type invoiceWriter interface {
+	write(ctx context.Context, token int64, by, customer string) error
 }
 
 // invoice writes one invoice, as soon as it is this instance's turn.

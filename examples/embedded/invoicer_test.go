@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,25 +46,57 @@ func TestRun(t *testing.T) {
 	}
 }
 
+// steppedBook lets faults strike at each write, and notes the tokens that the book accepts.
+type steppedBook struct {
+	book
+	mu     sync.Mutex
+	tokens []int64
+}
+
+func (b *steppedBook) write(ctx context.Context, token int64, by, customer string) error {
+	if err := testcluster.Step(ctx); err != nil {
+		return err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	err := b.book.write(ctx, token, by, customer)
+	if err == nil {
+		b.tokens = append(b.tokens, token)
+	}
+	return err
+}
+
+func TestInvoicesStayInOrderUnderFaults(t *testing.T) {
+	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
+		shared := &steppedBook{}
+		s.Run(3, func(ctx context.Context, p *testcluster.Process) error {
+			v := &invoicer{id: p.Name(), locks: p.Client(), book: shared}
+			for ctx.Err() == nil {
+				_ = v.invoice(ctx, "Ada") // a fault may fail it
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		})
+		if len(shared.tokens) == 0 || !slices.IsSorted(shared.tokens) {
+			t.Errorf("the book has accepted the tokens %v", shared.tokens)
+		}
+	}, testcluster.WithSeeds(1, 3))
+}
+
+// A crash of the raft leader fails no invoice.
 func TestInvoicesSurviveTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // virtual time: minutes cost milliseconds
-		cluster := testcluster.New(t, 3)
-		shared := &book{}
-		one := &invoicer{id: "one", locks: cluster.Client(), book: shared}
-		two := &invoicer{id: "two", locks: cluster.Client(), book: shared}
-		if err := one.invoice(t.Context(), "Ada"); err != nil {
-			t.Fatal(err)
-		}
-		crashed := cluster.CrashLeader()
-		if err := two.invoice(t.Context(), "Grace"); err != nil {
-			t.Fatal(err)
-		}
-		cluster.Restart(crashed)
-		time.Sleep(time.Minute)
-		if err := one.invoice(t.Context(), "Edsger"); err != nil {
-			t.Fatal(err)
-		}
-	})
+	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
+		shared := &steppedBook{}
+		s.Run(2, func(ctx context.Context, p *testcluster.Process) error {
+			v := &invoicer{id: p.Name(), locks: p.Client(), book: shared}
+			for {
+				if err := v.invoice(ctx, "Ada"); err != nil {
+					return err
+				}
+				time.Sleep(5 * time.Second)
+			}
+		})
+	}, testcluster.WithFaults(testcluster.FaultLeaderCrash), testcluster.WithSeeds(1, 1), testcluster.WithDuration(time.Minute))
 }
 
 // What a holder sees of a failover: nothing, but that calls take longer.

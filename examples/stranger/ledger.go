@@ -18,7 +18,12 @@ const ttl = 10 * time.Second
 // Poster posts to a ledger that it shares with others.
 type Poster struct {
 	Locks  client.RaftLockClient
-	Ledger *Ledger
+	Ledger Adder
+}
+
+// Adder is what a Poster needs of a Ledger.
+type Adder interface {
+	Add(ctx context.Context, token int64, amount int) error
 }
 
 // Post adds an amount to the ledger when it is the poster's turn.

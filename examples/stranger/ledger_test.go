@@ -1,9 +1,13 @@
 package stranger
 
 import (
+	"context"
 	"errors"
+	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/fence"
@@ -14,7 +18,8 @@ func TestPostingSurvivesTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.New(t, 3, testcluster.WithGRPC())
 		cluster.RequireReleased()
-		poster := &Poster{Locks: cluster.Dial(cluster.ClientConfig()), Ledger: &Ledger{}}
+		ledger := &Ledger{}
+		poster := &Poster{Locks: cluster.Dial(cluster.ClientConfig()), Ledger: ledger}
 		for range 3 {
 			crashed := cluster.CrashLeader()
 			if err := poster.Post(t.Context(), 1); err != nil {
@@ -22,10 +27,54 @@ func TestPostingSurvivesTheLeader(t *testing.T) {
 			}
 			cluster.Restart(crashed)
 		}
-		if sum := poster.Ledger.Sum(); sum != 3 {
+		if sum := ledger.Sum(); sum != 3 {
 			t.Errorf("the sum is %d, want 3", sum)
 		}
 	})
+}
+
+// steppedLedger lets faults strike at each posting, and notes the tokens that the ledger accepts.
+type steppedLedger struct {
+	Ledger
+	mu     sync.Mutex
+	tokens []int64
+}
+
+func (l *steppedLedger) Add(ctx context.Context, token int64, amount int) error {
+	if err := testcluster.Step(ctx); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.Ledger.Add(ctx, token, amount)
+	if err == nil {
+		l.tokens = append(l.tokens, token)
+	}
+	return err
+}
+
+func TestPostingUnderFaults(t *testing.T) {
+	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
+		ledger := &steppedLedger{}
+		s.OnRecovered(func() {
+			before := ledger.Sum()
+			time.Sleep(10 * time.Second)
+			if ledger.Sum() == before {
+				t.Error("nobody posts after the faults")
+			}
+		})
+		s.Run(3, func(ctx context.Context, p *testcluster.Process) error {
+			poster := &Poster{Locks: p.Client(), Ledger: ledger}
+			for ctx.Err() == nil {
+				_ = poster.Post(ctx, 1) // a fault may fail it
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		})
+		if ledger.Sum() != len(ledger.tokens) || !slices.IsSorted(ledger.tokens) {
+			t.Errorf("the sum is %d after the tokens %v", ledger.Sum(), ledger.tokens)
+		}
+	}, testcluster.WithSeeds(1, 3))
 }
 
 func TestPausedHolderCannotPost(t *testing.T) {

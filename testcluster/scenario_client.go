@@ -13,6 +13,9 @@ import (
 const (
 	// callLatency is the longest time that an acquire takes to reach the cluster.
 	callLatency = 5 * time.Millisecond
+	// cancelledLatency is that of an acquire whose context has ended. A loop that ignores its
+	// context would otherwise make 100 000 calls before stopTimeout reports it.
+	cancelledLatency = 200 * time.Millisecond
 	// defaultTTL is that of a cluster without limits of its own.
 	defaultTTL = 30 * time.Second
 	// markerTTL is the longest TTL that faults outlast, unless WithDuration is longer. A lock with
@@ -34,7 +37,11 @@ type holding struct {
 }
 
 func (c *processClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
-	c.process.delay(callLatency)
+	latency := callLatency
+	if ctx.Err() != nil {
+		latency = cancelledLatency
+	}
+	c.process.delay(latency)
 	result, err := c.Client.Acquire(ctx, req)
 	if err == nil && req.ClientID != input.JobOwner {
 		c.process.scenario.noteGrant(req, holding{c.process, result.Lock.Version})

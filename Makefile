@@ -199,6 +199,10 @@ idle: ## measure the traffic of an idle cluster, in a network namespace of its o
 many-jobs: ## measure 10 000 jobs that are due together, in virtual time and with processes (an idle machine, minutes)
 	RAFTLOCK_LONG=1 RAFTLOCK_MEASURE=1 $(GO) test -v -p 1 -count=1 -timeout 30m ./schedule ./tests/jobs -run 'DueTogether|TenThousandJobs'
 
+.PHONY: explore
+explore: ## measure how testcluster.Explore finds planted bugs, and run the corrected services with 1000 seeds (40 minutes)
+	RAFTLOCK_MEASURE=1 $(GO) test -v -count=1 -timeout 3h ./testcluster -run '^TestMeasureExplore' -bench '^BenchmarkExplore$$' -benchtime 1x
+
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)

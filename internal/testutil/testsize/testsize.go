@@ -48,7 +48,7 @@ func Slow(tb testing.TB) {
 func MeasureOnly(tb testing.TB) {
 	tb.Helper()
 	if os.Getenv("RAFTLOCK_MEASURE") != "1" {
-		tb.Skip("runs with RAFTLOCK_MEASURE=1: make many-jobs")
+		tb.Skip("runs with RAFTLOCK_MEASURE=1: make many-jobs, make explore")
 	}
 }
 

@@ -12,6 +12,9 @@
 // Inside a testing/synctest bubble everything works unchanged and time is
 // virtual: an idle hour costs milliseconds. Give New the bubble's own t.
 //
+// [Explore] chooses the faults for you, and aims them at the calls of your fake store, to find
+// locking bugs in your service. [docs/guides/testing.md] shows a bug, its timeline and the fix.
+//
 // # Faults
 //
 // Each is one call. Members crash and start again (Crash, CrashLeader, Restart), lose
@@ -30,6 +33,7 @@
 //
 // Add starts one member more; a Node removes and replaces them.
 // For a service with embed.Config.Join, Deploy makes instances that can be replaced.
+// Serve runs your service in them, and stops it first.
 // They can be parted and paused, too, and their disks can be slow or hang.
 // Deploy skips no idle time, so use it for minutes of virtual time, not for days.
 //
@@ -90,4 +94,5 @@
 // [docs/guides/first-steps.md] has a test of an HTTP handler.
 //
 // [docs/guides/first-steps.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
+// [docs/guides/testing.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/testing.md
 package testcluster

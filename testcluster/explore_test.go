@@ -38,6 +38,8 @@ func TestExploreChild(t *testing.T) {
 	for name, misuse := range misuses {
 		t.Run(name, misuse.test)
 	}
+	t.Run("guide_bug", func(t *testing.T) { exploreDeposits(t, depositWithBug) })
+	t.Run("guide_fix", func(t *testing.T) { exploreDeposits(t, depositFixed) })
 	t.Run("correct", func(t *testing.T) { testcluster.Explore(t, plantedServices["no_token"].scenario(false), opts...) })
 }
 
@@ -163,6 +165,12 @@ var misuses = map[string]struct {
 		_ = lead(ctx, p)
 		select {}
 	}), "(?s)p1 does not stop.*seed 1 has failed"},
+	"busy_loop": {running(1, func(ctx context.Context, p *testcluster.Process) error {
+		_ = lead(ctx, p)
+		for {
+			_ = client.Do(ctx, p.Client(), "a", func(context.Context, int64) error { return nil })
+		}
+	}), "p1 does not stop"},
 	"leak": {running(1, func(ctx context.Context, p *testcluster.Process) error {
 		go forgotten(make(chan int))
 		return lead(ctx, p)

@@ -1,0 +1,120 @@
+package testcluster_test
+
+import (
+	"context"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+type fakeStore struct {
+	mu                sync.Mutex
+	token             int64 // the greatest that it has seen
+	balance, deposits int
+}
+
+func (db *fakeStore) Write(ctx context.Context, token int64, balance int) error {
+	if err := testcluster.Step(ctx); err != nil {
+		return err
+	}
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if token < db.token {
+		return fence.ErrStale
+	}
+	db.token, db.balance = token, balance
+	db.deposits++
+	return nil
+}
+
+func (db *fakeStore) Read(ctx context.Context) (int, error) {
+	if err := testcluster.Step(ctx); err != nil {
+		return 0, err
+	}
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	return db.balance, nil
+}
+
+func (db *fakeStore) Fence(ctx context.Context, token int64) error {
+	if err := testcluster.Step(ctx); err != nil {
+		return err
+	}
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.token = max(db.token, token)
+	return nil
+}
+
+func depositWithBug(ctx context.Context, locks client.Client, db *fakeStore) error {
+	return client.Do(ctx, locks, "account", func(ctx context.Context, token int64) error {
+		balance, err := db.Read(ctx)
+		if err != nil {
+			return err
+		}
+		return db.Write(ctx, token, balance+1)
+	})
+}
+
+func depositFixed(ctx context.Context, locks client.Client, db *fakeStore) error {
+	return client.Do(ctx, locks, "account", func(ctx context.Context, token int64) error {
+		if err := db.Fence(ctx, token); err != nil { // from now on, older tokens are refused
+			return err
+		}
+		balance, err := db.Read(ctx)
+		if err != nil {
+			return err
+		}
+		return db.Write(ctx, token, balance+1)
+	})
+}
+
+func exploreDeposits(t *testing.T, deposit func(context.Context, client.Client, *fakeStore) error) {
+	serve := func(ctx context.Context, locks client.Client, db *fakeStore) error {
+		return repeat(ctx, func() { _ = deposit(ctx, locks, db) })
+	}
+	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) { // once for each seed
+		db := &fakeStore{} // each of its methods begins with testcluster.Step(ctx)
+		s.Run(3, func(ctx context.Context, p *testcluster.Process) error {
+			return serve(ctx, p.Client(), db)
+		})
+		if db.balance != db.deposits {
+			t.Errorf("the balance is %d after %d deposits", db.balance, db.deposits)
+		}
+	})
+}
+
+// The guide's timeline must occur in a real one, except for its numbers and its files.
+func TestProgramsOfTheTestingGuide(t *testing.T) {
+	testsize.Slow(t)
+	if testsize.Race {
+		t.Skip("the corrected services run under the race detector")
+	}
+	page, err := os.ReadFile("../docs/guides/testing.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, shown, _ := strings.Cut(string(page), "```text\n")
+	shown, _, _ = strings.Cut(shown, "```")
+	out, _ := exploreInChild(t, "guide_bug", "default")
+	varying := regexp.MustCompile(`\w+\.go|[\d.\s]|, (before|after) \(.*`)
+	for line := range strings.Lines(shown) {
+		if !strings.Contains(varying.ReplaceAllString(out, ""), varying.ReplaceAllString(line, "")) {
+			t.Errorf("no line is like %q:\n%s", line, out)
+		}
+	}
+	command := repeatCommand.FindStringSubmatch(out)
+	if command == nil {
+		t.Fatalf("the bug is not found:\n%s", out)
+	}
+	if out, failed := exploreInChild(t, "guide_fix$/^seed="+command[2], "default"); failed {
+		t.Error(out)
+	}
+}

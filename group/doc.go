@@ -5,9 +5,10 @@
 //	if election.IsLeader() { … }
 //
 //	err := group.Spread(ctx, locks, "billing", partitions,
-//		func(ctx context.Context, partition string, token int64) error { … })
+//		func(ctx context.Context, partition string, token int64) error { … },
+//		group.WithSticky(time.Minute))
 //
-// [Announce] and [Watch] give the list of living instances. [Election.Leader] and [Owner] say where
+// [Announce] and [Watch] give the list of living instances. [Election.Leader] and [WatchOwners] say where
 // to forward a request. All of them work with any client, and keep their state in ordinary locks.
 //
 // Lists and placements only advise. Who may act is decided by a lock alone, and a lock cannot stop

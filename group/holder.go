@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/grouprecord"
@@ -22,12 +23,16 @@ func holderOf(lock *client.LockInfo) Holder {
 	if lock.OwnerID == "" {
 		return Holder{}
 	}
-	h, _ := grouprecord.HolderOf(lock)
+	h, ours := grouprecord.HolderOf(lock)
+	if !ours && strings.Contains(lock.LockID, grouprecord.Stem) {
+		h.Metadata = nil // the holder of this item is no instance, so it must not attract requests
+	}
 	return Holder{Instance{h.ID, h.Metadata}, lock.Version}
 }
 
 // Owner asks the cluster which instance owns an item of Spread, or returns ErrVacant. Any program
 // may ask. In an outage, it fails as client.RaftLockClient.GetLockInfo does, so give ctx a deadline.
+// WatchOwners answers without a call.
 //
 // The item can move at any time. So the receiver of a forwarded request must check that it still does the work.
 func Owner(ctx context.Context, locks client.RaftLockClient, name, item string) (Holder, error) {

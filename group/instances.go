@@ -1,13 +1,10 @@
 package group
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"iter"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -46,7 +43,9 @@ func (p *participant) announce(ctx context.Context, self grouprecord.Holder, upd
 	}
 	defer release()
 	for failures := 0; ctx.Err() == nil; {
-		next, err := client.Hold(ctx, p.client, grouprecord.NewInstanceLock(p.group), p.holdAs(self, client.WithWait(time.Minute))...)
+		limited, cancel := p.clock.WithTimeout(ctx, time.Minute) // WithWait could exceed the cluster's MaxWait
+		next, err := client.Hold(limited, p.client, grouprecord.NewInstanceLock(p.group), p.holdAs(self)...)
+		cancel()
 		switch {
 		case isPermanent(err):
 			return err
@@ -81,10 +80,10 @@ func Watch(ctx context.Context, locks client.RaftLockClient, name string) iter.S
 		}
 		var known []Instance
 		told := false
-		for holders, err := range watchInstances(ctx, locks, name) {
+		for v, err := range watchViews(ctx, locks, name, false) {
 			before := known
 			if err == nil {
-				known = instancesOf(holders)
+				known = instancesOf(v.instances)
 			}
 			same := slices.EqualFunc(known, before, func(a, b Instance) bool { return a.ID == b.ID && maps.Equal(a.Metadata, b.Metadata) })
 			if (err != nil || !told || !same) && !yield(slices.Clone(known), err) {
@@ -101,64 +100,4 @@ func instancesOf(holders []grouprecord.Holder) []Instance {
 		list[i] = Instance{h.ID, h.Metadata}
 	}
 	return list
-}
-
-// watchInstances yields one announcement of each ID, sorted, or an error.
-func watchInstances(ctx context.Context, locks client.RaftLockClient, name string) iter.Seq2[[]grouprecord.Holder, error] {
-	return func(yield func([]grouprecord.Holder, error) bool) {
-		for held, err := range watchHeld(ctx, locks, grouprecord.InstancePattern(name)) {
-			var list []grouprecord.Holder
-			for _, lock := range slices.SortedFunc(maps.Values(held), grouprecord.Precedence) {
-				if h, ours := grouprecord.HolderOf(lock); ours {
-					list = append(list, h)
-				}
-			}
-			slices.SortStableFunc(list, func(a, b grouprecord.Holder) int { return cmp.Compare(a.ID, b.ID) })
-			if !yield(slices.CompactFunc(list, func(a, b grouprecord.Holder) bool { return a.ID == b.ID }), err) {
-				return
-			}
-		}
-	}
-}
-
-// watchHeld yields the held locks whose names match, after each change. It reuses the map.
-func watchHeld(ctx context.Context, locks client.RaftLockClient, pattern string) iter.Seq2[map[string]*client.LockInfo, error] {
-	return func(yield func(map[string]*client.LockInfo, error) bool) {
-		held := map[string]*client.LockInfo{}
-		for res, err := range client.Changes(ctx, locks, client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: pattern}}) {
-			if err == nil && res.Since == 0 && res.Scope != 0 {
-				err = checkVisible(ctx, locks, pattern)
-			}
-			if err == nil && !takeIn(held, res) {
-				continue
-			}
-			if ctx.Err() != nil || !yield(held, err) || isPermanent(err) {
-				return
-			}
-		}
-	}
-}
-
-// takeIn reports whether an answer may have news.
-func takeIn(held map[string]*client.LockInfo, res *client.GetLocksResult) bool {
-	if res.Since == 0 {
-		clear(held)
-	}
-	for _, lock := range res.Locks {
-		delete(held, lock.LockID)
-		if lock.OwnerID != "" {
-			held[lock.LockID] = lock
-		}
-	}
-	return res.Since == 0 || len(res.Locks) > 0
-}
-
-// checkVisible keeps locks that a policy hides from looking free. A listing leaves them out, but
-// one for a single name is refused. name is that name, or a pattern that ends in *.
-func checkVisible(ctx context.Context, locks client.RaftLockClient, name string) error {
-	one := &client.LockFilter{LockIDPattern: strings.TrimSuffix(name, "*")}
-	if _, err := locks.GetLocks(ctx, &client.GetLocksRequest{Filter: one, Limit: 1}); errors.Is(err, client.ErrPermissionDenied) {
-		return err
-	}
-	return nil
 }

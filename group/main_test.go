@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -37,8 +38,8 @@ func inCluster(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) { test(newFixture(t)) })
 }
 
-func newFixture(tb testing.TB) *fixture {
-	return &fixture{TB: tb, Cluster: testcluster.New(tb, 3), owners: map[string]string{}, tokens: map[string]int64{}}
+func newFixture(tb testing.TB, opts ...testcluster.Option) *fixture {
+	return &fixture{TB: tb, Cluster: testcluster.New(tb, 3, opts...), owners: map[string]string{}, tokens: map[string]int64{}}
 }
 
 // background runs a call that should end only with its context.
@@ -123,4 +124,60 @@ func instances(ids ...string) (list []Instance) {
 		list = append(list, Instance{ID: id})
 	}
 	return list
+}
+
+const stickyDelay = 10 * time.Second
+
+var placements = map[string]Option{"balance": WithPlacement(Balance), "sticky": WithSticky(stickyDelay)}
+
+func eachPlacement(t *testing.T, test func(f *fixture, placement Option)) {
+	for name, placement := range placements {
+		t.Run(name, func(t *testing.T) { inCluster(t, func(f *fixture) { test(f, placement) }) })
+	}
+}
+
+// loads returns how many items run at each of these instances.
+func (f *fixture) loads(ids ...string) []int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	byID, loads := map[string]int{}, make([]int, len(ids))
+	for _, id := range f.owners {
+		byID[id]++
+	}
+	for i, id := range ids {
+		loads[i] = byID[id]
+	}
+	return loads
+}
+
+func sum(numbers []int) (total int) {
+	for _, n := range numbers {
+		total += n
+	}
+	return total
+}
+
+// running waits until these instances together run n items.
+func (f *fixture) running(limit time.Duration, n int, ids ...string) {
+	f.Helper()
+	f.within(limit, fmt.Sprint(n, " items run at ", ids), func() bool { return sum(f.loads(ids...)) == n })
+}
+
+func (f *fixture) isEven(n int, ids ...string) bool {
+	loads := f.loads(ids...)
+	return sum(loads) == n && slices.Max(loads)-slices.Min(loads) <= 1
+}
+
+// even waits until n items run at these instances, with loads that differ by at most one.
+func (f *fixture) even(limit time.Duration, n int, ids ...string) {
+	f.Helper()
+	f.within(limit, fmt.Sprint(n, " items are even at ", ids), func() bool { return f.isEven(n, ids...) })
+}
+
+// startsDuring returns how often work starts while change runs.
+func (f *fixture) startsDuring(change func()) int {
+	_, before := f.state()
+	change()
+	_, after := f.state()
+	return after - before
 }

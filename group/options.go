@@ -54,7 +54,22 @@ func WithPreference(priority int32, after time.Duration) Option {
 }
 
 // WithPlacement replaces Balance in Spread. Give all instances the same function.
-func WithPlacement(place Placement) Option { return func(p *participant) { p.place = place } }
+func WithPlacement(place Placement) Option {
+	return func(p *participant) { p.place, p.customPlace = place, true }
+}
+
+// WithSticky has Spread move as few items as possible. A free item goes to the least loaded
+// instance at once. A running item moves only to even out the load, and only to an instance that
+// has been in the group for delay. At rest, loads differ by at most one. A group in which nothing
+// runs yet first waits 3 s for its instances, or delay if that is shorter.
+//
+// Choose a delay longer than a new instance runs beside the one that it replaces, such as a minute.
+// A rollout may add or remove this option. It cannot be combined with WithPlacement.
+func WithSticky(delay time.Duration) Option { return func(p *participant) { p.sticky = &delay } }
+
+// WithCapacity has Spread run at most n items on this instance. Items for which no instance has
+// room stay without an owner. It needs WithSticky, and n must be at least 1.
+func WithCapacity(n int) Option { return func(p *participant) { p.capacity = &n } }
 
 // WithItems has Spread take each list from the channel in place of the last one. A list that
 // Spread would refuse is reported, and ignored. The last list stays if the channel is closed.
@@ -68,10 +83,13 @@ type participant struct {
 	self   grouprecord.Holder
 	ttl    time.Duration
 
-	onError    func(item string, err error)
-	preference *preference
-	place      Placement
-	lists      <-chan []string
+	onError     func(item string, err error)
+	preference  *preference
+	place       Placement
+	customPlace bool
+	sticky      *time.Duration
+	capacity    *int
+	lists       <-chan []string
 
 	warnings loglimit.Limiter
 }
@@ -115,6 +133,14 @@ func (p *participant) checkOptions() error {
 		return invalid("WithMetadata: %d entries are more than %d", len(p.self.Metadata), grouprecord.MaxEntries)
 	case p.place == nil:
 		return invalid("WithPlacement: the function is nil")
+	case p.sticky != nil && *p.sticky < 0:
+		return invalid("WithSticky: the delay is negative")
+	case p.sticky != nil && p.customPlace:
+		return invalid("WithSticky and WithPlacement both decide where items run: use only one")
+	case p.capacity != nil && p.sticky == nil:
+		return invalid("WithCapacity needs WithSticky")
+	case p.capacity != nil && *p.capacity < 1:
+		return invalid("WithCapacity: the capacity is %d, must be at least 1", *p.capacity)
 	case p.preference != nil && p.preference.after < 0:
 		return invalid("WithPreference: the time is negative")
 	}
@@ -122,8 +148,8 @@ func (p *participant) checkOptions() error {
 }
 
 // holdAs returns the options of a lock that shows h.
-func (p *participant) holdAs(h grouprecord.Holder, more ...client.HoldOption) []client.HoldOption {
-	return append(more, client.WithTTL(p.ttl), client.WithMetadata(h.Encode()))
+func (p *participant) holdAs(h grouprecord.Holder) []client.HoldOption {
+	return []client.HoldOption{client.WithTTL(p.ttl), client.WithMetadata(h.Encode())}
 }
 
 func (p *participant) report(item string, err error) {
@@ -131,9 +157,14 @@ func (p *participant) report(item string, err error) {
 		p.onError(item, err)
 		return
 	}
+	p.warnings.Warn(p.logger(), p.clock.Now(), "something has failed in a group", "group", p.group, "item", item, "error", err)
+}
+
+func (p *participant) logger() *slog.Logger {
 	if logs, ok := p.client.(interface{ Logger() *slog.Logger }); ok && logs.Logger() != nil {
-		p.warnings.Warn(logs.Logger(), p.clock.Now(), "something has failed in a group, and is tried again", "group", p.group, "item", item, "error", err)
+		return logs.Logger()
 	}
+	return slog.New(slog.DiscardHandler)
 }
 
 // isPermanent reports whether the same call would fail in the same way again.

@@ -5,13 +5,12 @@ import (
 	"encoding/hex"
 	"hash/fnv"
 	"slices"
-
-	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
 // Placement says which instance should run each item, by its ID. Both lists are sorted, and there
 // is at least one instance. It must be pure: each instance calls it, and they must agree. It must not
-// change its arguments. An item without a listed instance is placed by Balance.
+// change its arguments. An item without a listed instance is placed by Balance. An item whose work
+// keeps failing at its instance runs on any other.
 type Placement func(items []string, instances []Instance) map[string]string
 
 // Balance is the default Placement: rendezvous hashing with bounded loads. No instance gets more
@@ -60,55 +59,6 @@ func hashOfList(items []string) string {
 		h.Write([]byte(item + "\n"))
 	}
 	return hex.EncodeToString(h.Sum(nil)[:8])
-}
-
-// claim is what an instance should do about an item of its list.
-type claim uint8
-
-const (
-	// none: if it has the item, it goes on until somebody waits.
-	none claim = iota
-	// standIn: as none, but it takes the item if that is free. The instance on which the item is
-	// placed has another list, and may not know it.
-	standIn
-	// own: it queues for the item, and keeps it.
-	own
-)
-
-// claimsOf decides for self, whose List names items. An instance that others do not see claims nothing.
-// Among the instances with one list, each item has exactly one claim.
-func claimsOf(self grouprecord.Holder, items []string, announced []grouprecord.Holder, place Placement) map[string]claim {
-	var all, alike []Instance
-	for _, h := range announced {
-		if h.List != "" {
-			all = append(all, Instance{h.ID, h.Metadata})
-		}
-		if h.List == self.List || h.List != "" && h.ID == self.ID {
-			alike = append(alike, Instance{h.ID, h.Metadata})
-		}
-	}
-	claims, isAlike := map[string]claim{}, idsOf(alike)
-	if !isAlike[self.ID] {
-		return claims
-	}
-	var unsure []string
-	placed := placeAll(items, all, place)
-	for _, item := range items {
-		if placed[item] == self.ID {
-			claims[item] = own
-		} else if !isAlike[placed[item]] {
-			unsure = append(unsure, item)
-		}
-	}
-	if len(unsure) == 0 {
-		return claims
-	}
-	for item, id := range placeAll(unsure, alike, place) {
-		if id == self.ID {
-			claims[item] = standIn
-		}
-	}
-	return claims
 }
 
 // placeAll gives each item a listed instance, whatever place returns.

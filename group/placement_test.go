@@ -65,11 +65,11 @@ func TestEachItemHasOneClaimAmongThoseWithOneList(t *testing.T) {
 		announced, listOf := []grouprecord.Holder{{ID: "announces only"}}, map[string][]string{}
 		for _, id := range numbered("i", 1+dice.IntN(6)) {
 			listOf[id] = lists[dice.IntN(len(lists))]
-			announced = append(announced, grouprecord.Holder{ID: id, List: hashOfList(listOf[id])})
+			announced = append(announced, grouprecord.Holder{ID: id, List: hashOfList(listOf[id]), Health: grouprecord.Healthy})
 		}
 		claims := map[[2]string]int{}
 		for _, h := range announced[1:] {
-			for item := range claimsOf(h, listOf[h.ID], announced, []Placement{Balance, careless}[seed%2]) {
+			for item := range claimsOf(situation{self: h, items: listOf[h.ID], view: view{instances: announced}, place: []Placement{Balance, careless}[seed%2]}) {
 				claims[[2]string{h.List, item}]++
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,68 +16,120 @@ import (
 )
 
 const (
-	firstPause, longestPause = 100 * time.Millisecond, 30 * time.Second
-	// steadyAfter is how long work must run until its earlier failures are forgotten.
-	steadyAfter = time.Minute
 	// lockPause follows a failure to get the lock. A stand-in also begins with it, to let the item's own instance go first.
 	lockPause = 200 * time.Millisecond
+	// stuckAfter is how long work may take to stop before it is reported.
+	stuckAfter = 30 * time.Second
 )
 
-// errReturned is reported for work that has returned nil before its context ended.
-var errReturned = errors.New("the work has returned, although its context has not ended")
+var (
+	// ErrMoved is the context.Cause of work whose item goes to another instance. The lock is held
+	// until the work returns, so it can still save its state. It matches context.Canceled.
+	ErrMoved = fmt.Errorf("group: the item moves to another instance: %w", context.Canceled)
+	// ErrRemoved is like ErrMoved, for an item that has left this instance's list.
+	ErrRemoved = fmt.Errorf("group: the item was removed from the list: %w", context.Canceled)
+	// ErrStuck is reported to OnError, once, for work that has not returned 30 s after its context
+	// ended. The work keeps its lock, unless that was lost. End the process to free the item.
+	ErrStuck = errors.New("group: the work does not stop")
+
+	// errReturned is reported for work that has returned nil before its context ended.
+	errReturned = errors.New("the work has returned, although its context has not ended")
+)
+
+// phase is how far a run has come. It only grows.
+type phase uint8
+
+const (
+	acquiring phase = iota
+	working
+	stopping
+	stuck
+)
 
 // run is one attempt to get an item's lock, and the work under it.
 type run struct {
-	item   string
-	queues bool // a stand-in only tries: its wait would make the holder give way
-	cancel context.CancelFunc
-	wake   chan struct{} // keeps has changed
-	// failures counts those of the work in a row. It belongs to the run's goroutine until that has ended.
-	failures int
+	item      string
+	queues    bool // otherwise it only tries: its wait would make the holder give way
+	takesOver bool // the item was running at another instance
+	isRetry   bool // the item has failed here, and runs nowhere
+	cancel    context.CancelCauseFunc
+	wake      chan struct{} // keeps has changed
+
+	// These belong to the run's goroutine until that has ended.
+	failed bool
+	ran    time.Duration
 
 	mu    sync.Mutex
 	keeps bool // otherwise the work ends when somebody waits
-	works bool
+	phase phase
+	begun time.Time // of the work
 }
 
-func (s *spreader) start(item string, c claim) *run {
-	ctx, cancel := context.WithCancel(s.life)
-	r := &run{item: item, queues: c == own, keeps: c == own, cancel: cancel, wake: make(chan struct{}, 1), failures: s.failures[item]}
+func (s *spreader) start(item string, c claim, pause time.Duration) *run {
+	ctx, cancel := context.WithCancelCause(s.life)
+	r := &run{item: item, queues: c == own, keeps: c.keeps(), takesOver: s.view.runsElsewhere(item, s.self.ID), cancel: cancel, wake: make(chan struct{}, 1)}
+	r.isRetry = s.health.failures[item].count > 0 && !r.takesOver
 	s.all.Go(func() {
 		defer func() { // also if the work ends its goroutine
-			cancel()
+			cancel(nil)
 			select {
 			case s.ended <- r:
 			case <-s.life.Done():
 			}
 		}()
+		s.clock.Sleep(ctx, pause)
 		s.attempt(ctx, r)
 	})
 	return r
 }
 
-// setClaim ends an attempt that no longer fits. Work goes on.
-func (r *run) setClaim(c claim, vacant bool) {
+func (r *run) state() (_ phase, begun time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.keeps != (c == own) {
-		r.keeps = c == own
+	return r.phase, r.begun
+}
+
+func (r *run) advance(to phase) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.phase = max(r.phase, to)
+}
+
+// begin reports false if the attempt was ended first.
+func (r *run) begin(now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.phase == acquiring {
+		r.phase, r.begun = working, now
+	}
+	return r.phase == working
+}
+
+func (r *run) stop(cause error) {
+	r.advance(stopping)
+	r.cancel(cause)
+}
+
+// setClaim ends an attempt that no longer fits. Work goes on. ours says that this instance is
+// seen to hold the lock: the news of a grant can overtake its answer.
+func (r *run) setClaim(c claim, free, ours bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.keeps != c.keeps() {
+		r.keeps = c.keeps()
 		chans.Signal(r.wake)
 	}
-	if fits := r.queues && c == own || !r.queues && vacant; !fits && !r.works {
-		r.cancel()
+	if fits := ours || r.queues && c == own || c.tries() && free; !fits && r.phase == acquiring {
+		r.phase = stopping
+		r.cancel(nil)
 	}
 }
 
 func (s *spreader) attempt(ctx context.Context, r *run) {
-	opts, pause := s.holdAs(s.self), time.Duration(0)
-	if r.failures > 0 {
-		pause = min(firstPause<<min(r.failures-1, 16), longestPause)
-	}
+	opts := s.holdAs(s.self)
 	if !r.queues {
-		opts, pause = append(opts, client.NoWait()), pause+lockPause
+		opts = append(opts, client.NoWait())
 	}
-	s.clock.Sleep(ctx, pause)
 	granted := false
 	err := client.Do(ctx, s.client, grouprecord.ItemLock(s.group, r.item), func(held context.Context, token int64) error {
 		granted = true
@@ -89,41 +142,72 @@ func (s *spreader) attempt(ctx context.Context, r *run) {
 		s.report(r.item, err)
 	case isPermanent(err):
 		s.fail(err)
+	case errors.Is(err, client.ErrLockHeld):
+		s.clock.Sleep(ctx, lockPause)
 	default:
-		if !errors.Is(err, client.ErrLockHeld) && !errors.Is(err, client.ErrUnavailable) { // followInstances reports an outage
+		if !errors.Is(err, client.ErrUnavailable) { // the watch reports an outage
 			s.report(r.item, err)
 		}
 		s.clock.Sleep(ctx, 5*lockPause)
 	}
 }
 
-// runWork counts and reports a failure of the work.
+// runWork reports how the work has ended.
 func (s *spreader) runWork(held context.Context, r *run, token int64) {
-	r.mu.Lock()
-	r.works = true
-	r.mu.Unlock()
-	if held.Err() != nil {
+	begun := s.clock.Now()
+	if held.Err() != nil || !r.begin(begun) {
 		return
 	}
-	s.all.Go(func() { r.giveWay(held) })
-	begun, err := s.clock.Now(), errReturned
+	if !r.isRetry {
+		s.log.started.Add(1)
+	}
+	unfinished, finish := context.WithCancel(context.Background())
+	s.all.Go(func() { s.supervise(held, unfinished, r) })
+	var err error
 	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("the work has panicked: %v\n%s", p, debug.Stack())
-		} else if held.Err() != nil {
-			r.failures = 0
-			return
+		finish()
+		r.advance(stopping)
+		r.ran, r.failed = s.clock.Now().Sub(begun), held.Err() == nil
+		switch p := recover(); {
+		case p != nil:
+			s.report(r.item, fmt.Errorf("the work has panicked: %v\n%s", p, debug.Stack()))
+		case r.failed:
+			s.report(r.item, cmp.Or(err, errReturned))
+		case err != nil && !onlyEchoes(held, err):
+			s.report(r.item, fmt.Errorf("the work has failed while it stopped: %w", err))
 		}
-		if s.clock.Now().Sub(begun) >= steadyAfter {
-			r.failures = 0
-		}
-		r.failures++
-		s.report(r.item, err)
 	}()
-	err = cmp.Or(s.work(held, r.item, token), errReturned)
+	err = s.work(held, r.item, token)
+}
+
+// onlyEchoes reports whether err wraps nothing but the error or the cause of a context that has ended.
+func onlyEchoes(ctx context.Context, err error) bool {
+	if errors.Is(ctx.Err(), err) || errors.Is(context.Cause(ctx), err) {
+		return true
+	}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !onlyEchoes(ctx, part) })
+	}
+	if inner := errors.Unwrap(err); inner != nil {
+		return onlyEchoes(ctx, inner)
+	}
+	return errors.Is(err, ctx.Err()) // package net has an error of its own for it
+}
+
+// supervise stops the work for a move, and reports it if it does not stop.
+func (s *spreader) supervise(held, unfinished context.Context, r *run) {
+	r.giveWay(held)
+	r.advance(stopping)
+	cause := context.Cause(held)
+	s.log.stopped(cause)
+	if s.clock.Sleep(unfinished, stuckAfter) {
+		r.advance(stuck)
+		s.report(r.item, fmt.Errorf("%w: it was told to %v ago (%v)", ErrStuck, stuckAfter, cause))
+	}
 }
 
 // giveWay ends the work when somebody waits for an item that this instance does not keep.
+// It returns when the work's context has ended.
 func (r *run) giveWay(held context.Context) {
 	for {
 		r.mu.Lock()
@@ -135,7 +219,8 @@ func (r *run) giveWay(held context.Context) {
 		}
 		select {
 		case <-wanted:
-			r.cancel()
+			r.stop(ErrMoved)
+			<-held.Done()
 			return
 		case <-r.wake:
 		case <-held.Done():

@@ -10,11 +10,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 var sixty = numbered("p", 60)
@@ -212,7 +215,7 @@ func TestListCanChange(t *testing.T) {
 		toB <- sixty[1:32]
 		close(toB)
 		f.balanced(time.Second, sixty[1:32], "a", "b")
-		toA <- []string{"x", "x"}
+		toA <- []string{"x", ""}
 		if err := <-errs; !errors.Is(err, client.ErrInvalidArgument) {
 			f.Errorf("reported %v", err)
 		}
@@ -252,11 +255,13 @@ func TestBadArgumentsAreRefused(t *testing.T) {
 			opt        Option
 		}{
 			{"name", "", nil, nil}, {"no * or ?", "a*", nil, nil}, {":group", "a:group", nil, nil}, {"at most", strings.Repeat("a", 240), nil, nil},
-			{"twice", "g", []string{"a", "b", "a"}, nil}, {"an item", "g", []string{""}, nil}, {"an item", "g", []string{"a\n"}, nil},
+			{"an item", "g", []string{""}, nil}, {"an item", "g", []string{"a\n"}, nil},
 			{"more than 243 bytes", "g", []string{strings.Repeat("a", 244)}, nil}, {"more than 10000", "g", numbered("", MaxItems+1), nil},
 			{"WithID", "g", nil, WithID("")}, {"reserved", "g", nil, WithMetadata(map[string]string{"raftlock_list": ""})},
 			{"25 entries", "g", nil, WithMetadata(tooMuch)}, {"metadata", "g", nil, WithMetadata(map[string]string{"a": strings.Repeat("a", 257)})},
-			{"WithPlacement", "g", nil, WithPlacement(nil)},
+			{"WithPlacement", "g", nil, WithPlacement(nil)}, {"negative", "g", nil, WithSticky(-1)}, {"needs WithSticky", "g", nil, WithCapacity(1)},
+			{"at least 1", "g", nil, func(p *participant) { WithSticky(0)(p); WithCapacity(0)(p) }},
+			{"only one", "g", nil, func(p *participant) { WithSticky(0)(p); WithPlacement(Balance)(p) }},
 		} {
 			opts := slices.DeleteFunc([]Option{c.opt}, func(o Option) bool { return o == nil })
 			err := Spread(f.Context(), f.Client(), c.name, c.items, func(context.Context, string, int64) error { return nil }, opts...)
@@ -300,8 +305,39 @@ func TestStatusCountsTheItemsOfEachInstance(t *testing.T) {
 		})
 		time.Sleep(10 * time.Second)
 		groups, err := grouprecord.List(f.Context(), f.Client(), "*")
-		if got := fmt.Sprint(groups, err); got != "[{g a [{a 59 false} {b 0 false}] 60 1 false}] <nil>" {
+		if got := fmt.Sprint(groups, err); got != "[{g a [{a 59 false} {b 0 false}] 60 1 false true}] <nil>" {
 			f.Errorf("got %s", got)
 		}
+	})
+}
+
+func TestRepeatedItemCountsOnce(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		f.spread(f.Client(), "a", slices.Concat(sixty, sixty))
+		f.spread(f.Client(), "b", sixty)
+		f.balanced(time.Second, sixty, "a", "b")
+	})
+}
+
+func TestShortMaxWaitWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, testcluster.WithLimits(raftlock.Limits{DefaultWait: time.Second, MaxWait: time.Second}))
+		f.spread(f.Client(), "a", sixty)
+		time.Sleep(5 * time.Second)
+		f.spread(f.Client(), "b", sixty)
+		f.balanced(time.Second, sixty, "a", "b")
+	})
+}
+
+func TestLargestAnnouncementFits(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		metadata := map[string]string{}
+		for _, key := range numbered(strings.Repeat("k", 59), grouprecord.MaxEntries) {
+			metadata[key] = strings.Repeat("v", 256)
+		}
+		f.spreadWork(f.Client(), "a", sixty[:1], func(context.Context, string) error { return errBroken }, WithSticky(0), WithCapacity(1), WithMetadata(metadata))
+		time.Sleep(10 * time.Second)
+		f.spread(f.Client(), "b", sixty[:1], sticky)
+		f.running(time.Second, 1, "b")
 	})
 }

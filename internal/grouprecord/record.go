@@ -31,6 +31,32 @@ const (
 	idKey               = KeyPrefix + "instance"
 	listKey             = KeyPrefix + "list"
 	itemsKey            = KeyPrefix + "items"
+	healthKey           = KeyPrefix + "health"
+	failingKey          = KeyPrefix + "failing"
+	stickyKey           = KeyPrefix + "sticky"
+	capacityKey         = KeyPrefix + "capacity"
+
+	// listSuffix follows the hash of an instance that may not run what Balance gives it. Builds
+	// that know neither health nor sticky placement see another list, and so stand in for it.
+	listSuffix = "+2"
+)
+
+// Health says whether an instance can run work. It is empty for builds that do not announce it.
+type Health string
+
+// An unhealthy instance keeps its running items, and gets others only if nobody else can.
+const (
+	Healthy   Health = "ok"
+	Unhealthy Health = "unhealthy"
+)
+
+// Stage says whether an instance has been up for its sticky delay. It is empty without sticky placement.
+type Stage string
+
+// Running items move only to a steady instance.
+const (
+	Young  Stage = "young"
+	Steady Stage = "steady"
 )
 
 // IsName reports whether the locks of a group with this name can be told from those of all others.
@@ -44,8 +70,8 @@ func NewInstanceLock(group string) string { return group + instanceInfix + rand.
 // ItemLock is the name of an item's lock.
 func ItemLock(group, item string) string { return group + itemInfix + item }
 
-// InstancePattern matches the locks of a group's instances.
-func InstancePattern(group string) string { return group + instanceInfix + "*" }
+// InstancePrefix begins the names of the locks of a group's instances.
+func InstancePrefix(group string) string { return group + instanceInfix }
 
 // Filter selects the locks of instances and items in the groups whose names match a pattern.
 func Filter(pattern string) *client.LockFilter {
@@ -57,6 +83,12 @@ func IsRecord(lock *client.LockInfo) bool {
 	return lock.Metadata[versionKey] == version && strings.Contains(lock.LockID, Stem)
 }
 
+// GroupOf returns the group of a lock for which IsRecord is true.
+func GroupOf(lockID string) string {
+	group, _, _ := strings.Cut(lockID, Stem)
+	return group
+}
+
 // Holder is what an instance says about itself in the metadata of its locks.
 type Holder struct {
 	ID       string
@@ -65,6 +97,12 @@ type Holder struct {
 	// List is a hash of the items that it spreads, and Items is their number. Only its own lock has them.
 	List  string
 	Items int
+
+	// These come only with a List.
+	Health   Health
+	Failing  ItemSet // the items that others should run, because they keep failing here
+	Sticky   Stage
+	Capacity int // 0 is no limit
 }
 
 // Encode returns the metadata of a lock.
@@ -74,6 +112,17 @@ func (h Holder) Encode() map[string]string {
 	if h.List != "" {
 		all[listKey], all[itemsKey] = h.List, strconv.Itoa(h.Items)
 	}
+	if h.Sticky != "" || h.Health == Unhealthy || h.Failing != "" {
+		all[listKey] += listSuffix
+	}
+	if h.Capacity > 0 {
+		all[capacityKey] = strconv.Itoa(h.Capacity)
+	}
+	for key, value := range map[string]string{healthKey: string(h.Health), failingKey: h.Failing.encode(), stickyKey: string(h.Sticky)} {
+		if value != "" {
+			all[key] = value
+		}
+	}
 	return all
 }
 
@@ -82,6 +131,14 @@ func (h Holder) Encode() map[string]string {
 func Precedence(a, b *client.LockInfo) int {
 	lists := func(lock *client.LockInfo) int { return min(len(lock.Metadata[listKey]), 1) }
 	return cmp.Or(lists(b)-lists(a), cmp.Compare(b.Version, a.Version))
+}
+
+// IDOf returns only the ID that HolderOf reads from a held lock.
+func IDOf(lock *client.LockInfo) string {
+	if lock.Metadata[versionKey] != version {
+		return lock.OwnerID
+	}
+	return cmp.Or(lock.Metadata[idKey], lock.OwnerID)
 }
 
 // HolderOf reads a lock. ours is false if it is free, or if package group has not taken it. The ID
@@ -96,6 +153,11 @@ func HolderOf(lock *client.LockInfo) (h Holder, ours bool) {
 		return h, false
 	}
 	items, _ := strconv.ParseUint(lock.Metadata[itemsKey], 10, 24) // 0 if it is missing
-	h.ID, h.List, h.Items = lock.Metadata[idKey], lock.Metadata[listKey], int(items)
+	h.ID, h.List, h.Items = lock.Metadata[idKey], strings.TrimSuffix(lock.Metadata[listKey], listSuffix), int(items)
+	if h.List != "" {
+		capacity, _ := strconv.ParseUint(lock.Metadata[capacityKey], 10, 24) // likewise
+		h.Health, h.Failing = Health(lock.Metadata[healthKey]), decodeItemSet(lock.Metadata[failingKey])
+		h.Sticky, h.Capacity = Stage(lock.Metadata[stickyKey]), int(capacity)
+	}
 	return h, true
 }

@@ -40,7 +40,24 @@ func TestVersion1(t *testing.T) {
 		t.Error("the names have changed")
 	}
 	groups, err := List(t.Context(), table{locks: locks}, "*")
-	if got := fmt.Sprint(groups, err); got != "[{billing pod-1 [{pod-0 1 true} {pod-1 1 false}] 3 1 false}] <nil>" {
+	if got := fmt.Sprint(groups, err); got != "[{billing pod-1 [{pod-0 1 true} {pod-1 1 false}] 3 1 false true}] <nil>" {
 		t.Errorf("got %s", got)
+	}
+}
+
+func TestAnnouncementWithHealthAndStickyPlacement(t *testing.T) {
+	var lock client.LockInfo
+	text, err := os.ReadFile("testdata/announcement2.json")
+	if err != nil || json.Unmarshal(text, &lock) != nil {
+		t.Fatal("cannot read the fixture: ", err)
+	}
+	want := Holder{ID: "pod-1", List: "0123456789abcdef", Items: 3, Health: Unhealthy, Failing: NewItemSet("7"), Sticky: Steady, Capacity: 40}
+	h, _ := HolderOf(&lock)
+	if fmt.Sprint(h) != fmt.Sprint(want) || !maps.Equal(want.Encode(), lock.Metadata) || !h.Failing.Has(KeyOf("7")) || h.Failing.Has(KeyOf("8")) {
+		t.Errorf("it is read as %+v", h)
+	}
+	lock.Metadata[failingKey] = "AAAA"
+	if h, _ := HolderOf(&lock); h.Failing != "" {
+		t.Error("a malformed set is not empty")
 	}
 }

@@ -22,6 +22,8 @@ type Status struct {
 	Unowned int `json:"unowned"`
 	// ListsDiffer says that instances have different lists, so there may be more items.
 	ListsDiffer bool `json:"lists_differ,omitempty"`
+	// Spreads says that an instance has a list, which may be empty.
+	Spreads bool `json:"-"`
 }
 
 // Instance is an instance that has announced itself, or owns an item.
@@ -48,7 +50,7 @@ func List(ctx context.Context, c client.RaftLockClient, pattern string) ([]Statu
 			if err != nil {
 				return nil, err
 			}
-			name, _, _ := strings.Cut(lock.LockID, Stem)
+			name := GroupOf(lock.LockID)
 			if groups[name] == nil {
 				groups[name] = &tally{announced: map[string]*client.LockInfo{}, owned: map[string]int{}}
 			}
@@ -82,7 +84,7 @@ func (t *tally) status(name string) Status {
 			lists[a.List] = true
 		}
 	}
-	s.Unowned, s.ListsDiffer = s.Items, len(lists) > 1
+	s.Unowned, s.ListsDiffer, s.Spreads = s.Items, len(lists) > 1, len(lists) > 0
 	for id, items := range t.owned {
 		s.Unowned = max(0, s.Unowned-items)
 		if _, lives := t.announced[id]; !lives {

@@ -1,0 +1,286 @@
+package group
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/grouprecord"
+)
+
+const (
+	// reviewInterval also limits how often an instance announces a change of its health.
+	reviewInterval = 500 * time.Millisecond
+	// coldWait is how long a sticky group in which nothing runs waits for its instances.
+	coldWait = 3 * time.Second
+)
+
+// spreader is one call of Spread.
+type spreader struct {
+	*participant
+	work func(context.Context, string, int64) error
+
+	life context.Context
+	fail context.CancelCauseFunc
+	all  sync.WaitGroup
+
+	updates chan grouprecord.Holder // has the latest that announce has not taken
+	ended   chan *run
+	log     rebalanceLog
+
+	// These belong to the goroutine of steer.
+	items    []string           // sorted
+	listed   grouprecord.Holder // what this instance announces
+	watch    watch
+	view     view
+	previous lastOwners
+	claims   map[string]claim
+	runs     map[string]*run
+	health   health
+	probe    string // the running item that a half-open breaker lets through
+
+	joined    time.Time // when a sticky instance first saw itself in the group
+	cold      bool      // it waits for the others
+	coldTimer clock.Timer
+}
+
+// watch delivers views. It passes on none during an outage, so nothing moves.
+type watch struct {
+	latest     chan view
+	withOwners bool
+	stop       context.CancelFunc
+}
+
+func newSpreader(p *participant, items []string, work func(context.Context, string, int64) error) *spreader {
+	s := &spreader{
+		participant: p, work: work, updates: make(chan grouprecord.Holder, 1), ended: make(chan *run, 64),
+		items: items, listed: p.self, previous: lastOwners{}, runs: map[string]*run{}, health: health{failures: map[string]failure{}},
+	}
+	s.listed.List, s.listed.Items, s.listed.Health = hashOfList(items), len(items), grouprecord.Healthy
+	if p.sticky != nil {
+		s.listed.Sticky, s.cold = grouprecord.Young, true
+	}
+	if p.capacity != nil {
+		s.listed.Capacity = min(*p.capacity, 2*MaxItems) // a whole list may start while another stops
+	}
+	return s
+}
+
+// replace leaves a value in a channel with one slot, and one sender.
+func replace[T any](latest chan T, value T) {
+	select {
+	case <-latest:
+	default:
+	}
+	latest <- value
+}
+
+// follow starts a watch.
+func (s *spreader) follow(withOwners bool) {
+	ctx, stop := context.WithCancel(s.life)
+	latest := make(chan view, 1)
+	s.watch, s.view.owners = watch{latest, withOwners, stop}, nil
+	s.all.Go(func() {
+		for v, err := range watchViews(ctx, s.client, s.group, withOwners) {
+			switch {
+			case isPermanent(err):
+				s.fail(err)
+			case err != nil:
+				s.report("", err)
+			default:
+				replace(latest, v)
+			}
+		}
+	})
+}
+
+// steer starts and stops the runs until life ends.
+func (s *spreader) steer() {
+	reviews := s.clock.NewTicker(reviewInterval)
+	defer reviews.Stop()
+	s.coldTimer = s.clock.NewTimer(coldWait)
+	s.coldTimer.Stop() // until the instance has joined
+	defer s.coldTimer.Stop()
+	for lists := s.lists; s.life.Err() == nil; {
+		select {
+		case v := <-s.watch.latest:
+			s.setView(v)
+		case items, open := <-lists:
+			if open {
+				s.setItems(items)
+			} else {
+				lists = nil
+			}
+		case r := <-s.ended:
+			s.collect(r)
+			for range len(s.ended) {
+				s.collect(<-s.ended)
+			}
+			s.adjust()
+		case <-s.coldTimer.C:
+			s.cold = false
+			s.plan()
+		case <-reviews.C:
+			s.review()
+		case <-s.life.Done():
+		}
+	}
+}
+
+func (s *spreader) setView(v view) {
+	now := s.clock.Now()
+	s.log.compare(s.view, v, now)
+	if s.sticky != nil {
+		s.previous.update(s.view, v, now)
+		if _, announced := v.instance(s.self.ID); announced && s.joined.IsZero() {
+			s.joined = now
+			s.coldTimer.Reset(min(coldWait, *s.sticky))
+		}
+		s.cold = s.cold && len(v.owners) == 0 && !slices.ContainsFunc(v.instances, func(h grouprecord.Holder) bool {
+			return h.List != "" && h.Sticky != grouprecord.Young
+		})
+	}
+	s.view = v
+	s.plan()
+}
+
+func (s *spreader) setItems(items []string) {
+	items, err := cleanItems(s.group, items)
+	if err != nil {
+		s.report("", err)
+		return
+	}
+	if slices.Equal(items, s.items) {
+		return
+	}
+	s.items, s.listed.List, s.listed.Items = items, hashOfList(items), len(items)
+	replace(s.updates, s.listed)
+	for item, r := range s.runs {
+		if _, listed := slices.BinarySearch(items, item); !listed {
+			r.stop(ErrRemoved)
+		}
+	}
+	s.plan()
+}
+
+// collect takes in a run that has ended.
+func (s *spreader) collect(r *run) {
+	delete(s.runs, r.item)
+	if r.failed {
+		s.health.failed(r.item, outcome{r.ran, r.takesOver, s.view.failing(s.self.ID).count(r.item) > 0}, s.clock.Now())
+	}
+}
+
+// review does what depends on time.
+func (s *spreader) review() {
+	now, before, troubled := s.clock.Now(), s.listed, len(s.health.failures) > 0
+	var hanging []string // they cannot start again here, even if their locks are lost
+	waits := false
+	for item, r := range s.runs {
+		switch phase, begun := r.state(); phase {
+		case acquiring:
+			waits = waits || !r.isRetry
+		case working:
+			s.health.running(item, begun, now)
+		case stuck:
+			hanging = append(hanging, item)
+		}
+	}
+	s.health.expire(now)
+	state, failing := s.health.state(now)
+	s.listed.Health, s.listed.Failing = state, grouprecord.NewItemSet(append(failing, hanging...)...)
+	if !s.joined.IsZero() && now.Sub(s.joined) >= *s.sticky {
+		s.listed.Sticky = grouprecord.Steady
+	}
+	if s.listed.Health != before.Health || s.listed.Failing != before.Failing || s.listed.Sticky != before.Sticky {
+		replace(s.updates, s.listed)
+	}
+	forgot := s.previous.expire(now)
+	if forgot || troubled {
+		s.plan()
+	}
+	if line := s.log.flush(waits, now); line != nil {
+		s.logger().Info("a group has rebalanced its items", append([]any{"group", s.group, "instance", s.self.ID}, line...)...)
+	}
+}
+
+// plan follows any change of the situation.
+func (s *spreader) plan() {
+	if s.cold {
+		return
+	}
+	s.claims = claimsOf(situation{s.view, s.group, s.listed, s.items, s.place, s.previous})
+	if !s.health.isClosed() {
+		s.limitTakeovers()
+	}
+	// A Placement needs the owners only while work fails, or instances differ.
+	withOwners := s.sticky != nil || len(s.health.failures) > 0
+	for _, c := range s.claims {
+		withOwners = withOwners || c.tries()
+	}
+	if withOwners != s.watch.withOwners {
+		s.watch.stop()
+		s.follow(withOwners)
+	}
+	s.adjust()
+}
+
+// limitTakeovers leaves running items with their owners, except for the probe. That is the item
+// which has not failed here for the longest time.
+func (s *spreader) limitTakeovers() {
+	var wanted []string
+	for item, c := range s.claims {
+		if c == own && (s.view.owners == nil || s.view.runsElsewhere(item, s.self.ID)) {
+			s.claims[item] = take
+			wanted = append(wanted, item)
+		}
+	}
+	if s.health.isOpen(s.clock.Now()) || s.view.owners == nil {
+		s.probe = ""
+		return
+	}
+	if s.runs[s.probe] == nil && len(wanted) > 0 {
+		s.probe = slices.MinFunc(wanted, func(a, b string) int { return s.health.failures[a].last.Compare(s.health.failures[b].last) })
+	}
+	if slices.Contains(wanted, s.probe) {
+		s.claims[s.probe] = own
+	}
+}
+
+// adjust makes the runs fit the claims.
+func (s *spreader) adjust() {
+	active := 0
+	for item, r := range s.runs {
+		r.setClaim(s.claims[item], s.view.isFree(item), s.view.owners[item].id == s.self.ID)
+		if phase, _ := r.state(); phase < stopping {
+			active++
+		}
+	}
+	room := math.MaxInt
+	if s.sticky != nil { // work that the view does not show yet counts against this instance's share
+		room = len(s.claims) - active
+	}
+	if s.capacity != nil {
+		room = min(room, *s.capacity-len(s.runs))
+	}
+	others := s.view.failing(s.self.ID)
+	for item, c := range s.claims {
+		if room > 0 && s.runs[item] == nil && (c == own || c.tries() && s.view.isFree(item)) {
+			s.runs[item] = s.start(item, c, s.pauseBefore(item, c, others.count(item)))
+			room--
+		}
+	}
+}
+
+// pauseBefore grows with the number of other instances at which the item fails. So an item that
+// fails everywhere backs off in a large group, too.
+func (s *spreader) pauseBefore(item string, c claim, failsAt int) time.Duration {
+	pause := max(0, s.health.failures[item].retryAt.Sub(s.clock.Now()), min(time.Duration(failsAt-1)*time.Second, longestPause/3))
+	if c == standIn {
+		pause += lockPause
+	}
+	return pause
+}

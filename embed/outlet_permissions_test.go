@@ -790,7 +790,7 @@ func TestOnlyWhoMayTakeAJobsLockChangesItsState(t *testing.T) {
 
 func TestGroupUnderAPolicy(t *testing.T) {
 	t.Parallel()
-	g := newGuarded(t, 1, `{"shop": {"lock": ["shop*"], "look": ["shop*"]}, "blind": {"lock": ["shop*"]}, "other": {"look": ["x"]}}`)
+	g := newGuarded(t, 1, `{"shop": {"lock": ["shop*"], "look": ["shop*"]}, "blind": {"lock": ["shop*"]}, "carts": {"lock": ["shop:*"]}, "other": {"look": ["x"]}}`)
 	ctx, stop := context.WithTimeout(t.Context(), patience)
 	var instances sync.WaitGroup
 	defer instances.Wait()
@@ -811,6 +811,11 @@ func TestGroupUnderAPolicy(t *testing.T) {
 			return owners["a"] && owners[id] && !owners[""]
 		})
 	}
+	carts := g.dial("carts", "n1")
+	wantError(t, "carts joins", group.Announce(ctx, carts, "shop", group.WithID("a")), client.ErrPermissionDenied)
+	ordinary := &client.AcquireRequest{LockID: "shop:group:item:a?b*", ClientID: "web", TTL: longTTL}
+	wantError(t, "carts takes an ordinary lock", errorOf(carts.Acquire(ctx, ordinary)), nil)
+	wantError(t, "an item like a pattern", errorOf(group.Owner(ctx, g.dial("blind", "n1"), "shop", "a?b*")), client.ErrPermissionDenied)
 	for _, identity := range []string{"blind", "other"} {
 		wantError(t, identity, group.Spread(ctx, g.dial(identity, "n1"), "shop", nil, work), client.ErrPermissionDenied)
 		wantError(t, identity+" asks", errorOf(group.Owner(ctx, g.dial(identity, "n1"), "shop", "1")), client.ErrPermissionDenied)

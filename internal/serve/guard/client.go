@@ -135,6 +135,9 @@ func (g Client) Acquire(ctx context.Context, asker uint64, req *client.AcquireRe
 		if err := c.checkJobWrite(ctx, req); err != nil {
 			return nil, err
 		}
+		if err := c.checkGroupWrite(ctx, req); err != nil {
+			return nil, err
+		}
 		req = c.withTrueCaller(ctx, req)
 	}
 	return as(ctx, req.LockID, req.ClientID, func(c *caller, owner string) (*client.AcquireResult, error) {

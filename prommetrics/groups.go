@@ -40,6 +40,9 @@ func (c *groupCollector) Collect(out chan<- prometheus.Metric) {
 	}
 	groups, _ := grouprecord.List(ctx, c.client, "*") // an error would fail the whole scrape
 	for _, g := range groups {
+		if !g.Spreads { // the alert notices series that vanish, but would take zeros for an empty list
+			continue
+		}
 		out <- prometheus.MustNewConstMetric(c.items, prometheus.GaugeValue, float64(g.Items), g.Name)
 		out <- prometheus.MustNewConstMetric(c.unowned, prometheus.GaugeValue, float64(g.Unowned), g.Name)
 	}

@@ -32,3 +32,18 @@ func TestItemWhoseWorkKeepsFailingIsUnowned(t *testing.T) {
 		<-ended
 	})
 }
+
+func TestElectionAloneHasNoSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 3).Client()
+		err := group.NewElection(locks, "shop").Run(t.Context(), func(context.Context, int64) error {
+			if got := jobGauges(t, prommetrics.NewGroups(locks)); len(got) != 0 {
+				t.Errorf("got %v", got)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -3,6 +3,8 @@
 //
 //	RAFTLOCK_STANDALONE=true go run ./examples/partitions
 //	curl localhost:8080/leader localhost:8080/partitions/7
+//	curl --data hello localhost:8080/partitions/7
+//	curl localhost:8080/partitions/7/events
 //
 // Several instances need the variables of README.md. Give each an ADDR at which the others reach it.
 package main
@@ -10,7 +12,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log"
 	"log/slog"
 	"net"
@@ -48,17 +49,6 @@ func run(ctx context.Context) error {
 	}
 	defer member.Close()
 
-	s := newService(member.Client(), member.Name(), listener.Addr().String())
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 10 * time.Second}
-	ended := make(chan error, 3)
-	go func() { ended <- server.Serve(listener) }()
-	go func() { ended <- s.election.Run(ctx, nil) }()
-	go func() { ended <- s.spread(ctx) }()
-	err = <-ended // the first to end takes the others with it
-	stop()
-	drain, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	return errors.Join(err, server.Shutdown(drain), <-ended, <-ended)
+	transport := &http.Transport{DialContext: (&net.Dialer{Timeout: 2 * time.Second}).DialContext}
+	return newService(member.Client(), member.Name(), listener.Addr().String(), transport).serve(ctx, listener)
 }

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -32,6 +36,9 @@ type shop struct {
 	addresses map[string]string // of the instances that run
 	processes map[string]*exec.Cmd
 	tokens    [60]int64
+
+	balancer sync.RWMutex
+	listed   []string // the addresses that get requests
 }
 
 func newShop(t *testing.T, env ...string) *shop {
@@ -90,7 +97,7 @@ func (s *shop) isSettled() bool {
 				own++
 			}
 		}
-		if own == 0 || own > 66/len(s.addresses) || ask(address, "/leader") == nil {
+		if own != 60/len(s.addresses) || ask(address, "/leader") == nil {
 			return false
 		}
 	}
@@ -116,7 +123,57 @@ func TestOneInstanceLeadsAndOwnsAll(t *testing.T) {
 
 func TestLongRolloutAndKill(t *testing.T) {
 	testsize.LongOnly(t)
-	peers := []string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}
+	for _, size := range []int{3, 5} {
+		t.Run(fmt.Sprint(size, " instances"), func(t *testing.T) {
+			t.Parallel()
+			rollAndKill(t, size)
+		})
+	}
+}
+
+// load sends 200 requests a second to the listed instances, as a load balancer would. None may fail.
+func (s *shop) load() (stop func()) {
+	ctx, cancel := context.WithCancel(s.Context())
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		c := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+		defer c.CloseIdleConnections()
+		begun := time.Now()
+		sent := sendEvery(ctx, 5*time.Millisecond, func(n int) {
+			s.balancer.RLock()
+			defer s.balancer.RUnlock()
+			if err := post(c, s.listed[n/60%len(s.listed)], n%60); err != nil {
+				s.Error(err)
+			}
+		})
+		s.Logf("%d requests in %v", sent, time.Since(begun).Round(time.Millisecond))
+	})
+	stop = func() { cancel(); sending.Wait() }
+	s.Cleanup(stop)
+	return stop
+}
+
+// listWithout drains an instance at the load balancer, and lists all others.
+func (s *shop) listWithout(name string) {
+	s.balancer.Lock()
+	defer s.balancer.Unlock()
+	s.listed = slices.DeleteFunc(slices.Collect(maps.Values(s.addresses)), func(address string) bool { return address == s.addresses[name] })
+}
+
+func (s *shop) await(name string) {
+	begun := time.Now()
+	for tick := time.Tick(100 * time.Millisecond); ask(s.addresses[name], "/partitions/0") == nil; <-tick {
+		if time.Since(begun) > 2*time.Minute {
+			s.Fatal(name, " does not answer")
+		}
+	}
+}
+
+func rollAndKill(t *testing.T, size int) {
+	var peers []string
+	for range size {
+		peers = append(peers, testport.Reserve(t))
+	}
 	s := newShop(t, "RAFTLOCK_SECRET="+secret.New(), "RAFTLOCK_DATA_DIR=data", "RAFTLOCK_EPHEMERAL=true", "RAFTLOCK_AUTO_INIT=true", "RAFTLOCK_INIT_PAUSE=1ms")
 	start := func(i int) {
 		s.start(fmt.Sprint("n", i), "RAFTLOCK_JOIN="+strings.Join(peers, ","), "RAFTLOCK_LISTEN_PEER="+peers[i])
@@ -125,17 +182,21 @@ func TestLongRolloutAndKill(t *testing.T) {
 		start(i)
 	}
 	s.settle("the start")
-	for old := range 3 {
+	s.listWithout("")
+	stopLoad := s.load()
+	for old := range size {
 		peers = append(peers, testport.Reserve(t))
-		start(old + 3)
-		s.settle("a new instance")
+		start(old + size)
+		s.await(fmt.Sprint("n", old+size))
+		s.listWithout(fmt.Sprint("n", old))
 		begun := time.Now()
 		if err := s.end(fmt.Sprint("n", old), syscall.SIGTERM); err != nil {
 			t.Error(err)
 		}
 		t.Log("the stop took", time.Since(begun).Round(time.Millisecond))
-		s.settle("a stop")
 	}
-	_ = s.end(ask(s.addresses["n3"], "/leader")[0], os.Kill) // it reports the kill
+	stopLoad()
+	s.settle("the rollout")
+	_ = s.end(ask(s.addresses[fmt.Sprint("n", size)], "/leader")[0], os.Kill) // it reports the kill
 	s.settle("kill -9 of the leader")
 }

@@ -94,9 +94,7 @@ func exploreDeposits(t *testing.T, deposit func(context.Context, client.Client, 
 // The guide's timeline must occur in a real one, except for its numbers and its files.
 func TestProgramsOfTheTestingGuide(t *testing.T) {
 	testsize.Slow(t)
-	if testsize.Race {
-		t.Skip("the corrected services run under the race detector")
-	}
+	skipUnderRace(t)
 	page, err := os.ReadFile("../docs/guides/testing.md")
 	if err != nil {
 		t.Fatal(err)

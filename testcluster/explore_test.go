@@ -67,11 +67,15 @@ func wantOutput(t *testing.T, output string, patterns ...string) {
 	}
 }
 
+func skipUnderRace(t *testing.T) {
+	if testsize.Raced(true, false) {
+		t.Skip("a search takes too long in make race, which runs the corrected services")
+	}
+}
+
 func TestExploreFindsPlantedBugs(t *testing.T) {
 	testsize.Slow(t)
-	if testsize.Raced(true, false) {
-		t.Skip("the corrected services run under the race detector")
-	}
+	skipUnderRace(t)
 	for name := range plantedServices {
 		t.Run(name, func(t *testing.T) {
 			out, _ := exploreInChild(t, name, "default")
@@ -83,15 +87,16 @@ func TestExploreFindsPlantedBugs(t *testing.T) {
 func TestExplorePassesCorrectedServices(t *testing.T) {
 	testsize.Slow(t)
 	for name, service := range plantedServices {
-		t.Run(name, func(t *testing.T) {
-			testcluster.Explore(t, service.scenario(false), testcluster.WithSeeds(1, 1), testcluster.WithDuration(testsize.Raced(time.Minute, 3*time.Minute)))
-		})
+		if testsize.Raced(name == "no_token" || name == "job_not_idempotent", true) {
+			t.Run(name, exploring(service.scenario(false), testcluster.WithSeeds(1, 1)))
+		}
 	}
 }
 
 var repeatCommand = regexp.MustCompile(`go test github.com/raftlock/raftlock/testcluster -run '(.*seed=(\d+)\$)'`)
 
 func TestExploreExplainsAFailure(t *testing.T) {
+	skipUnderRace(t)
 	dir := t.TempDir()
 	out, _ := exploreInChild(t, "no_token", "default", "-test.artifacts", "-test.outputdir="+dir)
 	wantOutput(t, out, `p\d+ +FAULT pause`, `gets "counter" with token \d+`, `STALE step .*\(explore_services_test.go:\d+, from explore_services_test.go:\d+\)`)

@@ -85,9 +85,11 @@ func (l *holder) tryRelease(ctx context.Context) error {
 	if !needed {
 		return outcome
 	}
-	res, err := l.client.Release(ctx, &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
-	res = cmp.Or(res, &ReleaseResult{})
-	err = unlessDone("Release", res.Released, res.Error, err)
+	err := l.asOwner(ctx, func(ctx context.Context) error {
+		res, err := l.client.Release(ctx, &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
+		res = cmp.Or(res, &ReleaseResult{})
+		return unlessDone("Release", res.Released, res.Error, err)
+	})
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.mu.state

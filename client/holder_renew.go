@@ -61,12 +61,17 @@ func (l *holder) renew(ctx context.Context, ttl time.Duration) error {
 
 // askToRenew makes the call.
 func (l *holder) askToRenew(ctx context.Context, ttl time.Duration) (*Lock, error) {
-	res, err := l.client.Renew(ctx, &RenewRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version, NewTTL: ttl})
-	res = cmp.Or(res, &RenewResult{})
-	if err = unlessDone("Renew", res.Renewed, res.Error, err); err != nil {
+	var lock *Lock
+	err := l.asOwner(ctx, func(ctx context.Context) error {
+		res, err := l.client.Renew(ctx, &RenewRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version, NewTTL: ttl})
+		res = cmp.Or(res, &RenewResult{})
+		lock = res.Lock
+		return unlessDone("Renew", res.Renewed, res.Error, err)
+	})
+	if err != nil {
 		return nil, err
 	}
-	return res.Lock, nil
+	return lock, nil
 }
 
 // hasEnded reports whether an answer tells an end that has passed.

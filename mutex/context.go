@@ -4,19 +4,24 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // sharedContext is the context of a request, and gives the calls of its grant their values. It
 // outlives each caller, so it has no deadline, and borrows the values of one who is still there.
 type sharedContext struct {
-	lender atomic.Pointer[use]
-	life   context.Context
+	lender  atomic.Pointer[use]
+	starter *use                // the first lender
+	winner  atomic.Pointer[use] // the lender when the grant came; a retry may have had its values
+
+	life context.Context
 	// end takes context.Canceled or context.DeadlineExceeded, which becomes Err. It calls no other context.
 	end context.CancelCauseFunc
 }
 
 func newSharedContext(lender *use) *sharedContext {
-	c := new(sharedContext)
+	c := &sharedContext{starter: lender}
 	c.life, c.end = context.WithCancelCause(context.Background())
 	c.lender.Store(lender)
 	return c
@@ -28,7 +33,17 @@ func (c *sharedContext) Err() error                  { return context.Cause(c.li
 
 // Value hides the lender's cancellation, which package context looks up as a value.
 func (c *sharedContext) Value(key any) any {
+	if key == (callctx.AcquirersKey{}) {
+		return c.acquirers()
+	}
 	return context.WithoutCancel(c.lender.Load().caller).Value(key)
+}
+
+func (c *sharedContext) acquirers() []context.Context {
+	if winner := c.winner.Load(); winner != nil && winner != c.starter {
+		return []context.Context{c.starter.caller, winner.caller}
+	}
+	return []context.Context{c.starter.caller}
 }
 
 // AfterFunc spares package context a goroutine for each child.

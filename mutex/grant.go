@@ -3,7 +3,6 @@ package mutex
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -15,8 +14,7 @@ import (
 // grant is a lock that the cluster has given to a Set.
 type grant struct {
 	held     *client.Held
-	ctx      *sharedContext  // gives its renewals the values of the latest caller
-	starter  context.Context // has the values with which it was acquired
+	ctx      *sharedContext // gives its renewals the values of the latest caller
 	since    time.Time
 	wanted   <-chan struct{} // nil if the grant is for one use
 	released func()          // tells the Set; it may be called again
@@ -30,7 +28,8 @@ type grant struct {
 
 // newGrant makes a grant, which the Set and a member that closes wait for until it is released.
 func (s *Set) newGrant(r *request, held *client.Held) *grant {
-	g := &grant{held: held, ctx: r.ctx, starter: r.starter.caller, since: s.clock.Now()}
+	g := &grant{held: held, ctx: r.ctx, since: s.clock.Now()}
+	r.ctx.winner.Store(r.ctx.lender.Load())
 	if s.keeps(r.entry) {
 		g.wanted = held.Wanted()
 	}
@@ -80,13 +79,6 @@ func (g *grant) isWanted() bool { return g.recalled || chans.IsClosed(g.wanted) 
 
 func (g *grant) release(ctx context.Context) error {
 	defer g.released()
-	err := g.held.Release(ctx)
-	if !errors.Is(err, client.ErrNotLockOwner) {
-		return err
-	}
-	// The grant may have been acquired with another caller's identity. If it is over, this makes no call.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(g.starter), releaseGrace)
-	defer cancel()
 	return g.held.Release(ctx)
 }
 

@@ -28,7 +28,6 @@ const (
 type request struct {
 	entry    *entry
 	queue    *queue
-	starter  *use // with whose values it was sent
 	clientID string
 	ctx      *sharedContext
 	load     atomic.Pointer[callctx.Load] // nil until a client of this module has passed it on
@@ -50,7 +49,7 @@ func (s *Set) ask(e *entry, q *queue) {
 		return
 	}
 	starter := q.next(e.useTime.enough())
-	q.request = &request{entry: e, queue: q, starter: starter, clientID: s.nextClientID(), ctx: newSharedContext(starter), done: make(chan struct{})}
+	q.request = &request{entry: e, queue: q, clientID: s.nextClientID(), ctx: newSharedContext(starter), done: make(chan struct{})}
 	s.running.Begin()
 	go s.run(q.request)
 }
@@ -100,8 +99,8 @@ func (s *Set) settle(r *request, g *grant) bool {
 		e.admit(q)
 	case q == &e.tries && concernsAll(r.err):
 		q.refuseAll(r.err)
-	case r.starter.position != nil: // its credentials may be the reason, so the others ask again
-		q.answer(r.starter, r.err)
+	case r.ctx.starter.position != nil: // its credentials may be the reason, so the others ask again
+		q.answer(r.ctx.starter, r.err)
 	}
 	s.advance(e)
 	return true

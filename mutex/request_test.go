@@ -111,16 +111,28 @@ func TestDeniedCallerFailsAlone(t *testing.T) {
 	})
 }
 
-func TestGrantOfAnotherIdentityIsReleased(t *testing.T) {
+func TestGrantOfAnotherIdentityIsRenewedAndReleased(t *testing.T) {
 	bubble(t, func(l lab) {
-		set, release := mutex.New(guarded{l.Client()}), l.holdElsewhere("a")
+		set, release := mutex.New(guarded{l.Client()}, mutex.WithTTL(3*time.Second)), l.holdElsewhere("a")
 		ctx, cancel := context.WithCancel(l.as("web", time.Minute))
 		first := start(func() error { return set.Do(ctx, "a", nothing) })
-		second := start(func() error { return set.Do(l.as("batch", time.Minute), "a", nothing) })
+		second := start(func() error { return set.Do(l.as("batch", time.Minute), "a", lasting(5*time.Second)) })
 		cancel()
 		l.is("the first caller", <-first, context.Canceled)
+		time.Sleep(5 * time.Second)
 		release()
 		l.must(<-second)
+		l.wantHeld("a", false)
+	})
+}
+
+func TestKeptGrantServesCallersOfAnyIdentity(t *testing.T) {
+	bubble(t, func(l lab) {
+		set := mutex.New(guarded{l.Client()}, mutex.Keep(time.Second), mutex.WithTTL(3*time.Second))
+		for _, ctx := range []context.Context{l.as("web", time.Minute), l.as("batch", time.Minute), l.Context()} {
+			l.must(set.Do(ctx, "a", lasting(5*time.Second)))
+		}
+		l.must(set.Close(l.Context()))
 		l.wantHeld("a", false)
 	})
 }

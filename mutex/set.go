@@ -29,8 +29,8 @@ const releaseGrace = 5 * time.Second
 // reentrant. All methods may be called from any number of goroutines.
 //
 // The callers of a name share one request to the cluster. The Set's calls have the context values
-// of a caller that waits or is inside, or else of the last one. If those values are credentials,
-// all callers of a name should have the same identity.
+// of a caller that waits or is inside, or else of the last one. If the cluster refuses those credentials
+// for a renewal or a release, the Set uses those with which it has acquired the lock.
 type Set struct {
 	options
 	locks    client.RaftLockClient

@@ -81,6 +81,16 @@ func TellAdmitted(ctx context.Context, place Load) {
 // In returns a context for calls with these options.
 func (o Options) In(ctx context.Context) context.Context { return &optionsContext{ctx, o} }
 
+// AcquirersKey is the key of AcquirersOf.
+type AcquirersKey struct{}
+
+// AcquirersOf is for an Acquire whose context has the values of one caller after the other. It returns
+// the contexts under whose identity the lock may be held. For any other Acquire, it returns nil.
+func AcquirersOf(acquire context.Context) []context.Context {
+	acquirers, _ := acquire.Value(AcquirersKey{}).([]context.Context)
+	return acquirers
+}
+
 // Host is what a client offers to the holds that are made through it.
 type Host interface {
 	Clock() clock.Clock

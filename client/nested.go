@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // nestedAfter is how long a call waits for a lock of its own context before it warns. It may get the
@@ -44,6 +46,6 @@ func (l *holder) watchNested(ctx context.Context, waits bool) func(error) error 
 		if unwarned {
 			warn()
 		}
-		return fmt.Errorf("%w; the caller already holds this lock, and locks are not reentrant", err)
+		return fmt.Errorf("%w; %w", err, callctx.ErrNested)
 	}
 }

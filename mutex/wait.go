@@ -2,11 +2,13 @@ package mutex
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -71,7 +73,11 @@ func (s *Set) giveUp(u *use, why error) error {
 	told := withdrawn.failure()
 	switch {
 	case why == context.DeadlineExceeded && busy:
-		return heldError(e.name, owner, u.caller.Err())
+		err := heldError(e.name, owner, u.caller.Err())
+		if errors.Is(told, callctx.ErrNested) && withdrawn.ctx.starter == u {
+			return fmt.Errorf("%w; %w", err, callctx.ErrNested)
+		}
+		return err
 	case told != nil:
 		return told
 	case why == context.DeadlineExceeded:

@@ -50,3 +50,12 @@ func TestTimeoutTellsAHolderFromAnOutage(t *testing.T) {
 		p.machine.Mend()
 	})
 }
+
+func TestTimeoutTellsThatTheCallerHoldsTheLock(t *testing.T) {
+	eachKind(t, func(l lab, p process) {
+		err := client.Do(l.Context(), p.machine, "a", func(ctx context.Context, _ int64) error { return p.Do(ctx, "a", nothing) })
+		if !errors.Is(err, client.ErrLockHeld) || !strings.Contains(err.Error(), "already holds") {
+			l.Errorf("got %v", err)
+		}
+	}, mutex.WithWait(time.Second))
+}

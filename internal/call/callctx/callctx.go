@@ -9,6 +9,9 @@ import (
 	"errors"
 )
 
+// ErrNested is part of the error of a call for a lock that its own context holds.
+var ErrNested = errors.New("the caller already holds this lock, and locks are not reentrant")
+
 // ErrConnectionLost is the cause (context.Cause) of a call's context that
 // ended with the connection of its caller.
 var ErrConnectionLost = errors.New("connection of the caller is lost")

@@ -42,6 +42,9 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 	defer c.Calls.End()
 	opts := callctx.OptionsOf(ctx)
 	opts.Report.TellHost(c)
+	if opts.OnAcquire != nil {
+		opts.OnAcquire(req.LockID)
+	}
 	call := withdrawal.Call{
 		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},
 		Attempt: req.Attempt, Context: ctx, Request: opts.Request, Source: opts.Source, Asker: opts.Asker,

@@ -53,13 +53,14 @@ func (s *Set) take(name string, u *use) (queued bool, _ error) {
 	return true, nil
 }
 
-// requeue puts a caller first in its queue, because the grant that it has got is lost.
+// requeue puts a caller first in its queue, because the grant that it has got is of no use.
 func (s *Set) requeue(u *use) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := u.entry
 	s.retire(e) // the cluster may still have it
 	e.use = nil
+	u.deadline = time.Time{} // it lets nobody pass any more, so the next grant is its own
 	u.answer, u.position = make(chan error, 1), u.queue().PushFront(u)
 	s.advance(e)
 }

@@ -31,6 +31,7 @@ type request struct {
 	clientID string
 	ctx      *sharedContext
 	load     atomic.Pointer[callctx.Load] // nil until a client of this module has passed it on
+	renamed  atomic.Bool                  // a wrapper of the client has changed the name
 
 	done chan struct{}
 	err  error // is set before done is closed
@@ -115,7 +116,10 @@ func concernsAll(err error) bool {
 // hold asks the cluster. A try that finds the lock in use fails with client.ErrLockHeld.
 func (s *Set) hold(r *request) (*client.Held, error) {
 	e := r.entry
-	ctx := callctx.Options{OnAdmitted: func(load callctx.Load) { r.load.Store(&load) }}.In(r.ctx)
+	ctx := callctx.Options{
+		OnAcquire:  func(lockID string) { r.renamed.Store(lockID != e.name) },
+		OnAdmitted: func(load callctx.Load) { r.load.Store(&load) },
+	}.In(r.ctx)
 	hold := func(wait ...client.HoldOption) (*client.Held, error) {
 		return client.Hold(ctx, s.locks, e.name, slices.Concat(s.terms, wait, []client.HoldOption{client.WithClientID(r.clientID)})...)
 	}

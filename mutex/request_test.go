@@ -137,6 +137,45 @@ func TestKeptGrantServesCallersOfAnyIdentity(t *testing.T) {
 	})
 }
 
+// tenants gives each identity locks of its own.
+type tenants struct{ *testcluster.Client }
+
+func (t tenants) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return authorize(ctx, req, &req.LockID, t.Client.Acquire)
+}
+
+func (t tenants) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	return authorize(ctx, req, &req.LockID, t.Client.Renew)
+}
+
+func (t tenants) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return authorize(ctx, req, &req.LockID, t.Client.Release)
+}
+
+func TestRenamedGrantServesOnlyCallersOfThatLock(t *testing.T) {
+	for tenant, same := range map[string]bool{"x/": true, "y/": false} {
+		bubble(t, func(l lab) {
+			set, releaseX, releaseY := mutex.New(tenants{l.Client()}), l.holdElsewhere("x/a"), l.holdElsewhere("y/a")
+			ctx, cancel := context.WithCancel(l.as("x/", time.Minute))
+			first := start(func() error { return set.Do(ctx, "a", nothing) })
+			second := start(func() error { return set.Do(l.as(tenant, time.Minute), "a", nothing) })
+			rival := start(func() error { return client.Do(l.Context(), l.Client(), "x/a", lasting(time.Second)) })
+			cancel()
+			l.is("the first caller", <-first, context.Canceled)
+			releaseX()
+			time.Sleep(soon)
+			if served := len(second) > 0; served != same {
+				l.Errorf("the caller for %sa is served with x/a: %v", tenant, served)
+			}
+			releaseY()
+			time.Sleep(time.Second)
+			l.wantHeld("x/a", false)
+			l.must(<-second)
+			l.must(<-rival)
+		})
+	}
+}
+
 type panicking struct{ client.RaftLockClient }
 
 func (panicking) Acquire(context.Context, *client.AcquireRequest) (*client.AcquireResult, error) {

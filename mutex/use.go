@@ -33,6 +33,7 @@ type use struct {
 	waitUntil time.Time       // by WithWait; zero until it waits
 	entry     *entry
 	begun     time.Time
+	foreign   bool // its grant may be of another lock; see verify
 
 	// These are set under the Set's mutex.
 	position *list.Element // nil unless it is queued
@@ -69,7 +70,7 @@ func (s *Set) enter(ctx context.Context, name string, how way) (*use, error) {
 		err = s.await(u)
 	}
 	// This process may have been paused, and no timer has told of that yet.
-	for err == nil && u.grant.held.Err() != nil {
+	for err == nil && (u.foreign || u.grant.held.Err() != nil) {
 		s.requeue(u)
 		err = s.await(u)
 	}

@@ -1,6 +1,7 @@
 package mutex
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,8 +39,11 @@ func (s *Set) await(u *use) (err error) {
 	}
 	select {
 	case err = <-u.answer:
-		if err == nil && u.caller.Err() != nil {
-			err = s.giveUp(u, u.caller.Err())
+		if err != nil {
+			break
+		}
+		if ended := cmp.Or(s.verify(wait, u), u.caller.Err()); ended != nil {
+			err = s.giveUp(u, ended)
 		}
 	case <-wait.Done():
 		err = s.giveUp(u, wait.Err())

@@ -21,6 +21,9 @@ import (
 func (c *Backend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	opts, call := callctx.OptionsOf(ctx), ctx
 	opts.Report.TellHost(c)
+	if opts.OnAcquire != nil && req != nil {
+		opts.OnAcquire(req.LockID)
+	}
 	if opts.EndOnClose {
 		c.notifyOfClose(ctx)
 		var cancel context.CancelFunc

@@ -1,0 +1,34 @@
+package mutex
+
+import (
+	"context"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+)
+
+// verifyLimit bounds the call of verify, which Close does not interrupt.
+const verifyLimit = 2 * time.Second
+
+// verify notes whether the grant that a caller has got may be of another lock. It fails only with ctx.
+//
+// A wrapper of the client may rename locks by a context value, such as a tenant. So a renamed grant
+// that was requested for another caller counts only if this one can renew it.
+func (s *Set) verify(ctx context.Context, u *use) error {
+	g := u.grant
+	u.foreign = g.renamed && g.ctx.starter != u
+	if !u.foreign {
+		return nil
+	}
+	call, cancel := s.clock.WithTimeout(ctx, verifyLimit)
+	defer cancel()
+	panicked := true
+	defer func() {
+		if panicked {
+			_ = s.giveUp(u, context.Canceled)
+		}
+	}()
+	res, err := s.locks.Renew(call, &client.RenewRequest{LockID: u.entry.name, ClientID: g.clientID, Version: g.held.Token(), NewTTL: s.ttl})
+	panicked, u.foreign = false, err != nil || res == nil || !res.Renewed
+	return ctx.Err()
+}

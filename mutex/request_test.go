@@ -2,6 +2,8 @@ package mutex_test
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -172,6 +174,35 @@ func TestRenamedGrantServesOnlyCallersOfThatLock(t *testing.T) {
 			l.wantHeld("x/a", false)
 			l.must(<-second)
 			l.must(<-rival)
+		})
+	}
+}
+
+// In a backlog, the oldest caller has too little time left to verify a grant.
+func TestBacklogBehindARenamingWrapperKeepsFinishingWork(t *testing.T) {
+	for name, opts := range map[string][]mutex.Option{"deadline": nil, "WithWait": {mutex.WithWait(200 * time.Millisecond)}} {
+		bubble(t, func(l lab) {
+			const fsync, duration = 10 * time.Millisecond, 3 * time.Second
+			set := mutex.New(tenants{l.Client()}, opts...)
+			for i := range 3 {
+				l.DelayDisk(i, fsync, 0)
+			}
+			var callers sync.WaitGroup
+			var finished atomic.Int64
+			for range duration / time.Millisecond {
+				callers.Go(func() {
+					ctx, cancel := context.WithTimeout(l.as("x/", time.Minute), 300*time.Millisecond)
+					defer cancel()
+					if set.Do(ctx, "a", lasting(fsync)) == nil && ctx.Err() == nil {
+						finished.Add(1)
+					}
+				})
+				time.Sleep(time.Millisecond)
+			}
+			callers.Wait()
+			if got, want := finished.Load(), int64(duration/(6*fsync)); got < want {
+				l.Errorf("%s: %d uses have finished, want %d", name, got, want)
+			}
 		})
 	}
 }

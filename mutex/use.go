@@ -33,7 +33,8 @@ type use struct {
 	waitUntil time.Time       // by WithWait; zero until it waits
 	entry     *entry
 	begun     time.Time
-	foreign   bool // its grant may be of another lock; see verify
+	verifying time.Duration // how long verify has taken; it counts as part of the use
+	foreign   bool          // its grant may be of another lock; see verify
 
 	// These are set under the Set's mutex.
 	position *list.Element // nil unless it is queued
@@ -131,7 +132,7 @@ func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure 
 	u.cancel(errLeft)
 	now := s.clock.Now()
 	s.mu.Lock()
-	e.useTime.add(now.Sub(u.begun), interrupted)
+	e.useTime.add(u.verifying+now.Sub(u.begun), interrupted)
 	if u.limit != nil {
 		u.limit.Stop()
 	}

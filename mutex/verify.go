@@ -20,6 +20,7 @@ func (s *Set) verify(ctx context.Context, u *use) error {
 	if !u.foreign {
 		return nil
 	}
+	asked := s.clock.Now()
 	call, cancel := s.clock.WithTimeout(ctx, verifyLimit)
 	defer cancel()
 	panicked := true
@@ -30,5 +31,18 @@ func (s *Set) verify(ctx context.Context, u *use) error {
 	}()
 	res, err := s.locks.Renew(call, &client.RenewRequest{LockID: u.entry.name, ClientID: g.clientID, Version: g.held.Token(), NewTTL: s.ttl})
 	panicked, u.foreign = false, err != nil || res == nil || !res.Renewed
+	u.verifying = s.clock.Now().Sub(asked)
+	if ctx.Err() != nil {
+		s.preferNewest(u.queue())
+	}
 	return ctx.Err()
+}
+
+// preferNewest gives the next turn to the newest caller. In a backlog, each oldest one would run out of time in verify.
+func (s *Set) preferNewest(q *queue) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if q.Len() > 0 {
+		q.MoveToFront(q.Back())
+	}
 }

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/client"
 )
 
 func processorTime() time.Duration {
@@ -53,10 +55,14 @@ func benchmarkSpread(b *testing.B, placement string, items, ids []string) {
 			}
 		}
 	}
+	clients := map[string]client.RaftLockClient{}
+	for _, id := range ids {
+		clients[id] = f.Client()
+	}
 	var stop func()
 	begun := time.Now()
 	for _, id := range ids {
-		stop = f.spread(f.Client(), id, items, placements[placement])
+		stop = f.spread(clients[id], id, items, placements[placement])
 	}
 	settle(ids)
 	b.ReportMetric(time.Since(begun).Seconds(), "s-to-settle")

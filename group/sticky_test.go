@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -65,12 +66,14 @@ func (f *fixture) rollout(count, size int, newFirst bool) float64 {
 
 func testRollouts(t *testing.T, count, size int) {
 	for newFirst, most := range map[bool]float64{true: 1.2, false: 1.5} {
-		inCluster(t, func(f *fixture) {
-			moves := f.rollout(count, size, newFirst)
-			f.Logf("%d items on %d instances, new ones first: %v: %.2f moves of an item", count, size, newFirst, moves)
-			if moves > most {
-				f.Errorf("want at most %v", most)
-			}
+		t.Run(fmt.Sprint("newFirst=", newFirst), func(t *testing.T) {
+			inCluster(t, func(f *fixture) {
+				moves := f.rollout(count, size, newFirst)
+				f.Logf("%d items on %d instances: %.2f moves of an item", count, size, moves)
+				if moves > most {
+					f.Errorf("want at most %v", most)
+				}
+			})
 		})
 	}
 }

@@ -176,6 +176,15 @@ var misuses = map[string]struct {
 			_ = client.Do(ctx, p.Client(), "a", func(context.Context, int64) error { return nil })
 		}
 	}), "p1 does not stop"},
+	"retry_after_kill": {exploring(func(_ *testing.T, s *testcluster.Scenario) {
+		s.Run(1, func(ctx context.Context, p *testcluster.Process) error {
+			_ = lead(ctx, p)
+			for testcluster.Step(ctx) != nil {
+				time.Sleep(time.Second)
+			}
+			return nil
+		})
+	}, testcluster.WithDuration(time.Second), testcluster.WithFaults(testcluster.FaultKill)), "p1 does not stop.*It was killed"},
 	"leak": {running(1, func(ctx context.Context, p *testcluster.Process) error {
 		go forgotten(make(chan int))
 		return lead(ctx, p)

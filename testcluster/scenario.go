@@ -73,11 +73,13 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 	for index := range n {
 		s.startProcess(index, "starts")
 	}
+	loading, cancelLoads := context.WithCancel(context.Background())
 	for _, fn := range s.loads {
-		load := newService(context.Background(), s.t, "a function of Scenario.Go")
+		load := newService(loading, s.t, "a function of Scenario.Go")
 		go load.run(func(ctx context.Context) error { fn(ctx); return nil })
 		defer load.stop()
 	}
+	defer cancelLoads() // all at once, because one may wait for another
 
 	s.injectFaults()
 	if s.t.Failed() {

@@ -50,6 +50,38 @@ func TestKilledProcessNeitherStepsNorReleases(t *testing.T) {
 	})
 }
 
+func TestKilledProcessMayPanic(t *testing.T) {
+	under(t, testcluster.FaultKill, func(t *testing.T, s *testcluster.Scenario) {
+		var panicked atomic.Bool
+		s.Run(1, func(ctx context.Context, p *testcluster.Process) error {
+			_ = lead(ctx, p)
+			if err := testcluster.Step(ctx); err != nil {
+				panicked.Store(true)
+				panic(err)
+			}
+			return nil
+		})
+		if !panicked.Load() {
+			t.Error("no process was killed")
+		}
+	})
+}
+
+func TestFunctionsOfGoAreCancelledTogether(t *testing.T) {
+	under(t, testcluster.FaultKill, func(t *testing.T, s *testcluster.Scenario) {
+		var cancelled sync.WaitGroup
+		for range 2 {
+			cancelled.Add(1)
+			s.Go(func(ctx context.Context) {
+				<-ctx.Done()
+				cancelled.Done()
+				cancelled.Wait() // Run fails the test if this does not return
+			})
+		}
+		s.Run(1, lead)
+	})
+}
+
 func TestRollingRestartIsGraceful(t *testing.T) {
 	under(t, testcluster.FaultRollingRestart, func(t *testing.T, s *testcluster.Scenario) {
 		var stops [3]atomic.Int32

@@ -28,12 +28,12 @@ func newService(ctx context.Context, tb testing.TB, name string) *service {
 	return &service{tb: tb, name: name, ctx: ctx, cancel: cancel, done: make(chan struct{})}
 }
 
-// run calls fn. It fails the test for a panic, and for an error that no stop or kill explains.
+// run calls fn. It fails the test for a panic or an error that no stop or kill explains.
 func (s *service) run(fn func(context.Context) error) {
 	defer close(s.done)
 	defer s.cancel()
 	defer func() {
-		if r := recover(); r != nil {
+		if r := recover(); r != nil && !s.killed.Load() {
 			s.tb.Errorf("testcluster: %s has panicked: %v\n%s", s.name, r, debug.Stack())
 		}
 	}()
@@ -52,6 +52,10 @@ func (s *service) stop() {
 	select {
 	case <-s.done:
 	case <-time.After(stopTimeout):
-		s.tb.Errorf("testcluster: %s does not stop: its function has not returned %v after its context was cancelled", s.name, stopTimeout)
+		hint := ""
+		if s.killed.Load() {
+			hint = ". It was killed, so its steps and lock calls will never succeed. Go cannot kill a goroutine: limit its retries"
+		}
+		s.tb.Errorf("testcluster: %s does not stop: its function has not returned %v after its context was cancelled%s", s.name, stopTimeout, hint)
 	}
 }

@@ -151,6 +151,9 @@ func (in injector) strike(f *injection, at step) bool {
 
 // complete lets a fault last, and heals it.
 func (in injector) complete(f *injection) {
+	if f.kind != FaultRollingRestart {
+		defer in.disturb()()
+	}
 	switch f.kind {
 	case FaultPause:
 		if in.wakeAtStep(f) {

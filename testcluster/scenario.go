@@ -41,6 +41,8 @@ type Scenario struct {
 	ttl       time.Duration // the longest that the service uses
 	sites     []site        // where faults can expect a step
 	traps     []*trap
+	faults    int       // those that last now, except rolling restarts
+	recovered time.Time // when the healed faults no longer block a lock
 }
 
 func newScenario(t *testing.T, cfg exploreConfig, seed uint64, events *timeline) *Scenario {
@@ -60,7 +62,9 @@ func newScenario(t *testing.T, cfg exploreConfig, seed uint64, events *timeline)
 // process has finished, and is not restarted.
 //
 // The test fails if a process that was not killed returns any other error, if serve has not
-// returned 5 minutes after the end of ctx, and if no lock was ever granted.
+// returned 5 minutes after the end of ctx, and if no lock was ever granted. A fault of another
+// process can hold up a graceful stop. So during a fault and for two TTLs after it, a stop may
+// take longer, or return any error. A rolling restart is no such fault.
 func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error) {
 	s.t.Helper()
 	s.requireSetup("Run", serve != nil)
@@ -136,6 +140,25 @@ func (s *Scenario) requireSetup(method string, hasFunc bool) {
 	if !hasFunc {
 		s.t.Fatalf("testcluster: the function of %s is nil", method)
 	}
+}
+
+// disturb notes a fault that can hold up any process, because its victim may have a lock.
+func (s *Scenario) disturb() (healed func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.faults++
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.faults--
+		s.recovered = time.Now().Add(2 * s.ttl)
+	}
+}
+
+func (s *Scenario) disturbedSince(since time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.faults > 0 || s.recovered.After(since)
 }
 
 func (s *Scenario) stopProcesses() {

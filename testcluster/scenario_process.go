@@ -74,6 +74,7 @@ func (s *Scenario) startProcess(index int, note string) {
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
 	p.host = s.network.add(httpAddr{name + ".invalid:80", p}, p.locks.machine)
 	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)
+	p.service.disturbedSince = s.disturbedSince
 	s.processes = append(s.processes, p)
 	s.timeline.add(event{who: name, text: note})
 	go p.service.run(func(ctx context.Context) error {

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -100,6 +101,26 @@ func TestRollingRestartIsGraceful(t *testing.T) {
 			t.Errorf("the processes have stopped %d, %d and %d times", a, b, c)
 		}
 	})
+}
+
+func TestPausedPeerExcusesALateAndFailedStop(t *testing.T) {
+	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
+		var heldUp atomic.Bool
+		s.Run(2, func(ctx context.Context, p *testcluster.Process) error {
+			_ = client.Do(ctx, p.Client(), p.Name(), func(context.Context, int64) error { return nil }, client.WithTTL(3*time.Minute))
+			<-ctx.Done()
+			time.Sleep(time.Minute)
+			if !slices.ContainsFunc(s.Processes(), func(peer *testcluster.Process) bool { return !peer.Running() }) {
+				return nil
+			}
+			heldUp.Store(true)
+			time.Sleep(5 * time.Minute)
+			return context.DeadlineExceeded // as http.Server.Shutdown does
+		})
+		if !heldUp.Load() {
+			t.Error("no stop has met a pause")
+		}
+	}, testcluster.WithFaults(testcluster.FaultPause, testcluster.FaultRollingRestart), testcluster.WithSeeds(3, 1), testcluster.WithDuration(time.Minute))
 }
 
 func TestFaultsOfAProcessCostItsLock(t *testing.T) {

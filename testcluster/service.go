@@ -21,14 +21,17 @@ type service struct {
 	cancel context.CancelFunc
 	killed atomic.Bool   // its result does not count
 	done   chan struct{} // closed when the function has returned
+
+	// disturbedSince reports whether a fault may have held the function up since then.
+	disturbedSince func(time.Time) bool
 }
 
 func newService(ctx context.Context, tb testing.TB, name string) *service {
 	ctx, cancel := context.WithCancel(ctx)
-	return &service{tb: tb, name: name, ctx: ctx, cancel: cancel, done: make(chan struct{})}
+	return &service{tb: tb, name: name, ctx: ctx, cancel: cancel, done: make(chan struct{}), disturbedSince: func(time.Time) bool { return false }}
 }
 
-// run calls fn. It fails the test for a panic or an error that no stop or kill explains.
+// run calls fn. It fails the test for a panic or an error that no stop or fault explains.
 func (s *service) run(fn func(context.Context) error) {
 	defer close(s.done)
 	defer s.cancel()
@@ -41,21 +44,24 @@ func (s *service) run(fn func(context.Context) error) {
 	case err == nil || s.killed.Load():
 	case s.ctx.Err() == nil:
 		s.tb.Errorf("testcluster: %s has returned an error before it was told to stop: %v", s.name, err)
-	case !errors.Is(err, context.Canceled) && !errors.Is(err, http.ErrServerClosed):
+	case !errors.Is(err, context.Canceled) && !errors.Is(err, http.ErrServerClosed) && !s.disturbedSince(time.Now()):
 		s.tb.Errorf("testcluster: %s has returned an error while it stopped: %v", s.name, err)
 	}
 }
 
-// stop cancels the function's context, and waits for it.
+// stop cancels the function's context, and waits for it. Only a wait without faults can time out.
 func (s *service) stop() {
 	s.cancel()
-	select {
-	case <-s.done:
-	case <-time.After(stopTimeout):
-		hint := ""
-		if s.killed.Load() {
-			hint = ". It was killed, so its steps and lock calls will never succeed. Go cannot kill a goroutine: limit its retries"
+	for disturbed := true; disturbed; disturbed = s.disturbedSince(time.Now().Add(-stopTimeout)) {
+		select {
+		case <-s.done:
+			return
+		case <-time.After(stopTimeout):
 		}
-		s.tb.Errorf("testcluster: %s does not stop: its function has not returned %v after its context was cancelled%s", s.name, stopTimeout, hint)
 	}
+	hint := ""
+	if s.killed.Load() {
+		hint = ". It was killed, so its steps and lock calls will never succeed. Go cannot kill a goroutine: limit its retries"
+	}
+	s.tb.Errorf("testcluster: %s does not stop: its function has not returned %v after its context was cancelled%s", s.name, stopTimeout, hint)
 }

@@ -126,6 +126,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/adapter/tunnel",    // likewise
 		"github.com/raftlock/raftlock/internal/cluster/autopilot", // likewise
 		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased
+		"github.com/raftlock/raftlock/internal/grouprecord",       // for guard
 		"github.com/raftlock/raftlock/internal/base/connlimit",
 		"github.com/raftlock/raftlock/internal/serve/guard",
 		"github.com/raftlock/raftlock/testcluster",

@@ -80,6 +80,9 @@ func TestExploreFindsPlantedBugs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			out, _ := exploreInChild(t, name, "default")
 			wantOutput(t, out, corrupted)
+			if strings.Contains(out, "no process has called Step") {
+				t.Errorf("a service with steps gets a warning:\n%s", out)
+			}
 		})
 	}
 }
@@ -159,7 +162,7 @@ var misuses = map[string]struct {
 		s.OnRecovered(func() { t.Fatal("stuck") })
 		s.Run(1, lead)
 	}, testcluster.WithDuration(time.Second)), `stuck\n.*seed 1 has failed`},
-	"no_grant":    {running(1, func(context.Context, *testcluster.Process) error { return nil }), "no lock was ever granted"},
+	"no_grant":    {running(1, func(context.Context, *testcluster.Process) error { return nil }), "(?s)no process has called Step.*no lock was ever granted"},
 	"panic":       {running(1, func(context.Context, *testcluster.Process) error { panic("boom") }), "(?s)p1 has panicked: boom.*seed 1 has failed"},
 	"early_error": {running(1, func(context.Context, *testcluster.Process) error { return errors.New("boom") }), "before it was told to stop: boom"},
 	"error_at_stop": {running(1, func(ctx context.Context, p *testcluster.Process) error {

@@ -38,6 +38,7 @@ type Scenario struct {
 	processes []*Process         // all that were ever started
 	holders   map[string]holding // by lock
 	granted   bool
+	stepped   bool
 	ttl       time.Duration // the longest that the service uses
 	sites     []site        // where faults can expect a step
 	traps     []*trap
@@ -96,6 +97,9 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.stepped { // a service without a store is no error
+		s.t.Log("testcluster: WARNING: no process has called Step with its own context, so all faults struck at random times, which finds few bugs")
+	}
 	if !s.granted {
 		s.t.Error("testcluster: no lock was ever granted, so this run has shown nothing. " +
 			"Let the service use Process.Client, send it requests with Scenario.Go, or give a rare job time with WithDuration")

@@ -74,6 +74,7 @@ func (s *Scenario) beforeStep(at step) {
 	if !at.process.Running() {
 		return
 	}
+	s.stepped = true
 	if !slices.Contains(s.sites, at.site) {
 		s.sites = append(s.sites, at.site)
 	}

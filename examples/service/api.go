@@ -26,6 +26,8 @@ func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 			fmt.Fprintln(w, "billed")
 		case errors.Is(err, client.ErrLockLost):
 			http.Error(w, "billing was interrupted: check the result", http.StatusInternalServerError)
+		case errors.Is(err, context.Canceled): // the caller has gone
+			http.Error(w, "billing was cancelled", http.StatusServiceUnavailable)
 		case errors.Is(err, client.ErrLockHeld):
 			http.Error(w, "this customer is being billed", http.StatusConflict)
 		case errors.Is(err, client.ErrInvalidArgument):

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"time"
 
@@ -180,18 +179,18 @@ func (s *spreader) runWork(held context.Context, r *run, token int64) {
 	err = s.work(held, r.item, token)
 }
 
-// onlyEchoes reports whether err wraps nothing but the error or the cause of a context that has ended.
+// onlyEchoes reports whether err says no more than the error and the cause of a context that has
+// ended. A wrapped one does: it may be from a last checkpoint that has used that context.
 func onlyEchoes(ctx context.Context, err error) bool {
 	if errors.Is(ctx.Err(), err) || errors.Is(context.Cause(ctx), err) {
 		return true
 	}
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(joined.Unwrap(), func(part error) bool { return !onlyEchoes(ctx, part) })
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		return false
 	}
-	if inner := errors.Unwrap(err); inner != nil {
-		return onlyEchoes(ctx, inner)
-	}
-	return errors.Is(err, ctx.Err()) // package net has an error of its own for it
+	echoes := errors.Join(filter(joined.Unwrap(), func(part error) bool { return onlyEchoes(ctx, part) })...)
+	return echoes != nil && echoes.Error() == err.Error()
 }
 
 // supervise stops the work for a move, and reports it if it does not stop.

@@ -56,7 +56,8 @@ func TestOnlyTheContextsOwnErrorIsDropped(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(ErrMoved)
 	for err, want := range map[error]bool{
-		ctx.Err(): true, ErrMoved: true, fmt.Errorf("poll: %w", ctx.Err()): true, errors.Join(ctx.Err(), ErrMoved): true,
+		ctx.Err(): true, ErrMoved: true, errors.Join(ctx.Err(), nil): true, errors.Join(ctx.Err(), ErrMoved): true,
+		fmt.Errorf("last checkpoint: %w", ctx.Err()): false, fmt.Errorf("save: %w: %w", ctx.Err(), ErrMoved): false,
 		errBroken: false, context.DeadlineExceeded: false, fmt.Errorf("save: %w", errors.Join(ErrMoved, errBroken)): false,
 	} {
 		if onlyEchoes(ctx, err) != want {

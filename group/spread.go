@@ -19,7 +19,7 @@ const MaxItems = 10_000
 // context.Cause then matches ErrMoved, ErrRemoved or client.ErrLockLost. Any other cause is a
 // shutdown: it is the cause of ctx, or the error that Spread will return. An item moves only when
 // its successor waits, and its work has returned. OnError gets an error that work returns while it
-// stops, unless that only wraps the context's error or cause. See also ErrStuck.
+// stops, unless that is the context's own error or cause, not wrapped. See also ErrStuck.
 //
 // Work that returns earlier, or panics, is reported to OnError. It starts again with a new token,
 // after a pause that grows from 100 ms to 30 s. If it keeps failing, another instance takes the item.

@@ -9,7 +9,7 @@ import (
 
 const (
 	firstPause, longestPause = 100 * time.Millisecond, 30 * time.Second
-	// steadyAfter is how long work must run until its earlier failures are forgotten.
+	// steadyAfter is how long work must run until its pause starts over.
 	steadyAfter = time.Minute
 	// An instance gives an item up after so many failures in a row, or if they have taken so long.
 	giveUpCount, giveUpAfter = 6, 15 * time.Second
@@ -42,6 +42,7 @@ type health struct {
 type failure struct {
 	count   int
 	spent   time.Duration
+	ran     time.Duration // the last attempt
 	last    time.Time
 	retryAt time.Time
 	// avoidUntil is zero unless the item was given up. Until then, it is announced as failing.
@@ -59,13 +60,22 @@ func (h *health) isClosed() bool { return h.cooldown == 0 }
 
 func (h *health) isOpen(now time.Time) bool { return now.Before(h.opened.Add(h.cooldown)) }
 
+// recoveryTime is how long an item must run until its earlier failures are forgotten. Work that
+// fails late has to outlast its failed attempts.
+func (h *health) recoveryTime(item string) time.Duration {
+	return max(steadyAfter, 2*h.failures[item].ran, h.proof)
+}
+
 func (h *health) failed(item string, o outcome, now time.Time) {
-	if o.ran >= steadyAfter {
-		h.failures[item] = failure{count: 1, last: now, retryAt: now.Add(firstPause)}
+	if o.ran >= h.recoveryTime(item) {
+		h.failures[item] = failure{count: 1, ran: o.ran, last: now, retryAt: now.Add(firstPause)}
 		return
 	}
 	f := h.failures[item]
-	f.count, f.spent, f.last = f.count+1, f.spent+o.ran, now
+	if o.ran >= steadyAfter {
+		f.count = 0
+	}
+	f.count, f.spent, f.ran, f.last = f.count+1, f.spent+o.ran, o.ran, now
 	pause, again := min(firstPause<<min(f.count-1, 16), longestPause), !f.avoidUntil.IsZero()
 	if again || o.failsElsewhere || o.tookOver && !h.isClosed() || f.count >= giveUpCount || f.spent >= giveUpAfter {
 		pause = max(pause, handOverPause)
@@ -92,7 +102,7 @@ func (h *health) running(item string, begun, now time.Time) {
 	if begun.After(h.opened) && now.Sub(begun) >= h.proof {
 		h.close()
 	}
-	if now.Sub(begun) >= steadyAfter {
+	if now.Sub(begun) >= h.recoveryTime(item) {
 		delete(h.failures, item)
 	}
 }

@@ -3,6 +3,8 @@ package group
 import (
 	"context"
 	"errors"
+	"maps"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -53,6 +55,57 @@ func TestItemThatFailsSlowlyAtOneInstanceMovesAlone(t *testing.T) {
 		f.even(2*stickyDelay, 6, "a", "b")
 		f.running(30*time.Second, 4, "a")
 		f.running(0, 2, "b")
+	})
+}
+
+func TestWorkThatFailsLateMovesAndStaysAway(t *testing.T) {
+	for lasts, attempts := range map[time.Duration]int32{5 * time.Second: 3, 20 * time.Second: 1, 70 * time.Second: 2} {
+		t.Run(lasts.String(), func(t *testing.T) {
+			eachPlacement(t, func(f *fixture, placement Option) {
+				var failures atomic.Int32
+				f.spread(f.Client(), "a", sixty[:4], placement)
+				f.spreadWork(f.Client(), "b", sixty[:4], func(ctx context.Context, _ string) error {
+					select {
+					case <-time.After(lasts):
+						failures.Add(1)
+						return errBroken
+					case <-ctx.Done():
+						return nil
+					}
+				}, placement)
+				f.even(5*time.Second, 4, "a", "b")
+				time.Sleep(time.Duration(attempts)*lasts + 3*time.Second)
+				f.running(0, 4, "a")
+				if n := failures.Load(); n != 2*attempts {
+					f.Errorf("two items have moved after %d failures, want %d each", n, attempts)
+				}
+				for range 2 * firstCooldown / time.Second {
+					time.Sleep(time.Second)
+					if n := f.loads("b")[0]; n > 1 {
+						f.Fatalf("the broken instance has taken %d items back", n)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestFullMetadataLeavesRoomToAnnounceFailures(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		metadata := map[string]string{}
+		for _, key := range numbered(strings.Repeat("k", 59), 24) {
+			metadata[key] = strings.Repeat("v", 256)
+		}
+		opts := []Option{sticky, WithCapacity(2), WithMetadata(metadata)}
+		f.spreadWork(f.Client(), "a", sixty[:2], func(context.Context, string) error { return errBroken }, opts...)
+		f.spread(f.Client(), "b", sixty[:2], opts...)
+		f.running(10*time.Second, 2, "b")
+		for list, err := range Watch(f.Context(), f.Client(), "g") {
+			if err != nil || len(list) != 2 || !maps.Equal(list[0].Metadata, metadata) {
+				f.Errorf("the instances are %v, %v", list, err)
+			}
+			break
+		}
 	})
 }
 

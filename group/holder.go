@@ -32,7 +32,7 @@ func holderOf(lock *client.LockInfo) Holder {
 
 // Owner asks the cluster which instance owns an item of Spread, or returns ErrVacant. Any program
 // may ask. In an outage, it fails as client.RaftLockClient.GetLockInfo does, so give ctx a deadline.
-// WatchOwners answers without a call.
+// WatchOwners answers without a call. A holder that has not taken the lock through Spread has no Metadata.
 //
 // The item can move at any time. So the receiver of a forwarded request must check that it still does the work.
 func Owner(ctx context.Context, locks client.RaftLockClient, name, item string) (Holder, error) {

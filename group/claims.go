@@ -55,6 +55,16 @@ func (s *situation) isPeer(h grouprecord.Holder) bool {
 	return h.ID == s.self.ID || h.List == s.self.List && h.Health != "" && (h.Sticky == "") == (s.self.Sticky == "")
 }
 
+// failingAtPeers has a set for each other peer, even an empty one.
+func (s situation) failingAtPeers() (sets failingSets) {
+	for _, h := range s.instances {
+		if h.ID != s.self.ID && s.isPeer(h) {
+			sets = append(sets, h.Failing)
+		}
+	}
+	return sets
+}
+
 // placedClaims follows a Placement. That sees all instances, whatever their health, so a failure moves no other item.
 func placedClaims(s situation) map[string]claim {
 	all := filter(s.instances, func(h grouprecord.Holder) bool { return h.List != "" })

@@ -107,6 +107,17 @@ func (h *health) running(item string, begun, now time.Time) {
 	}
 }
 
+// endRound stops leaving an item to the others once they have all had their turn. Otherwise it
+// would stay with the one that fails fastest.
+func (h *health) endRound(others failingSets) {
+	for item, f := range h.failures {
+		if next := f.last.Add(longestPause); next.Before(f.avoidUntil) && others.count(item) == len(others) {
+			f.avoidUntil = next
+			h.failures[item] = f
+		}
+	}
+}
+
 func (h *health) expire(now time.Time) {
 	maps.DeleteFunc(h.failures, func(_ string, f failure) bool { return now.Sub(f.last) >= forgetAfter })
 	if len(h.failures) == 0 {

@@ -90,6 +90,25 @@ func TestWorkThatFailsLateMovesAndStaysAway(t *testing.T) {
 	}
 }
 
+func TestItemThatHasFailedEverywhereLeavesTheBrokenInstance(t *testing.T) {
+	eachPlacement(t, func(f *fixture, placement Option) {
+		items, hiccup := sixty[:8], time.Now().Add(50*time.Second)
+		f.spreadWork(f.Client(), "a", items, func(ctx context.Context, _ string) error {
+			if time.Now().Before(hiccup) {
+				var cancel context.CancelFunc
+				ctx, cancel = context.WithDeadline(ctx, hiccup)
+				defer cancel()
+			}
+			<-ctx.Done()
+			return ctx.Err()
+		}, placement)
+		time.Sleep(time.Until(hiccup) + time.Second)
+		f.spreadWork(f.Client(), "b", items, func(context.Context, string) error { return errBroken }, placement)
+		time.Sleep(longestPause + time.Second/2)
+		f.running(5*time.Second, len(items), "a")
+	})
+}
+
 func TestFullMetadataLeavesRoomToAnnounceFailures(t *testing.T) {
 	inCluster(t, func(f *fixture) {
 		metadata := map[string]string{}

@@ -189,6 +189,9 @@ func (s *spreader) review() {
 			hanging = append(hanging, item)
 		}
 	}
+	if troubled {
+		s.health.endRound(s.situation().failingAtPeers())
+	}
 	s.health.expire(now)
 	state, failing := s.health.state(now)
 	s.listed.Health, s.listed.Failing = state, grouprecord.NewItemSet(append(failing, hanging...)...)
@@ -207,12 +210,16 @@ func (s *spreader) review() {
 	}
 }
 
+func (s *spreader) situation() situation {
+	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous}
+}
+
 // plan follows any change of the situation.
 func (s *spreader) plan() {
 	if s.cold {
 		return
 	}
-	s.claims = claimsOf(situation{s.view, s.group, s.listed, s.items, s.place, s.previous})
+	s.claims = claimsOf(s.situation())
 	if !s.health.isClosed() {
 		s.limitTakeovers()
 	}

@@ -42,10 +42,10 @@ func (v view) runsElsewhere(item, self string) bool {
 	return h.List != "" && h.ID != self
 }
 
-// failingSets has the failing items of each instance that has any.
+// failingSets has the failing items of several instances.
 type failingSets []grouprecord.ItemSet
 
-// failing leaves out the instance with the ID except.
+// failing leaves out empty sets, and the instance with the ID except.
 func (v view) failing(except string) (sets failingSets) {
 	for _, h := range v.instances {
 		if h.Failing != "" && h.ID != except {

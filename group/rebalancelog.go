@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
 // maxReasons is how many changes of the group one line names.
@@ -40,20 +42,34 @@ func (l *rebalanceLog) compare(before, after view, now time.Time) {
 		}
 	}
 	for _, h := range after.instances {
-		switch was, _ := before.instance(h.ID); {
-		case h.List == "":
-		case was.List == "":
-			l.note(h.ID+" joined", now)
-		case was.List != h.List:
-			l.note("the list changed", now)
-		case was.Health != h.Health:
-			l.note(h.ID+" is "+string(h.Health), now)
-		case was.Sticky != h.Sticky:
-			l.note(h.ID+" is "+string(h.Sticky), now)
-		case was.Failing != h.Failing:
-			l.note("work has failed at "+h.ID, now)
+		was, _ := before.instance(h.ID)
+		if reason := describeChange(was, h); reason != "" {
+			l.note(reason, now)
 		}
 	}
+}
+
+// describeChange returns "" if nothing has changed that concerns the placement.
+func describeChange(was, is grouprecord.Holder) string {
+	switch {
+	case is.List == "":
+		return ""
+	case was.List == "":
+		return is.ID + " joined"
+	case was.List != is.List:
+		return "the list changed"
+	case was.Health != is.Health && is.Health == grouprecord.Unhealthy:
+		return is.ID + " is unhealthy"
+	case was.Sticky != is.Sticky && is.Sticky == grouprecord.Steady:
+		return is.ID + " has been up for the sticky delay"
+	case was.Sticky != is.Sticky:
+		return is.ID + " restarted"
+	case was.Health != is.Health, was.Failing != "" && is.Failing == "":
+		return is.ID + " is tried again"
+	case was.Failing != is.Failing:
+		return "the failing items of " + is.ID + " changed"
+	}
+	return ""
 }
 
 func (l *rebalanceLog) note(reason string, now time.Time) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
 type logging struct {
@@ -34,4 +35,24 @@ func TestLogHasOneLineForEachRebalance(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestReasonTellsARecoveryFromAFailure(t *testing.T) {
+	steady := grouprecord.Holder{ID: "a", List: "l", Health: grouprecord.Healthy, Sticky: grouprecord.Steady}
+	young, failing, unhealthy := steady, steady, steady
+	young.Sticky, failing.Failing, unhealthy.Health = grouprecord.Young, "x", grouprecord.Unhealthy
+	for _, c := range []struct {
+		was, is grouprecord.Holder
+		want    string
+	}{
+		{steady, steady, ""},
+		{steady, young, "a restarted"},
+		{steady, unhealthy, "a is unhealthy"},
+		{unhealthy, steady, "a is tried again"},
+		{failing, steady, "a is tried again"},
+	} {
+		if got := describeChange(c.was, c.is); got != c.want {
+			t.Errorf("from %+v to %+v: %q, want %q", c.was, c.is, got, c.want)
+		}
+	}
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -53,6 +55,7 @@ func (rt router) route(w http.ResponseWriter, r *http.Request, find func(context
 		select {
 		case <-time.After(pause):
 		case <-hold.Done():
+			slog.Warn("no owner has taken a request", "path", r.URL.Path, "error", cmp.Or(err, hold.Err()))
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "nobody can answer this at the moment", http.StatusServiceUnavailable)
 			return
@@ -94,6 +97,7 @@ func (rt router) forward(w http.ResponseWriter, r *http.Request, address string)
 			undelivered := errors.Is(err, errRefused) || isNet && op.Op == "dial"
 			answered = !undelivered || body.read.Load()
 			if answered {
+				slog.Warn("a forwarded request has failed", "path", r.URL.Path, "owner", address, "error", err)
 				http.Error(w, "the owner has not answered; the request may have taken effect", http.StatusBadGateway)
 			}
 		},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 )
 
 func (f *fixture) candidate(c client.RaftLockClient, id string, fn func(context.Context, int64) error, opts ...Option) (*Election, func()) {
@@ -190,7 +191,7 @@ func TestWatchOfTheLeaderMarksAnOutdatedAnswer(t *testing.T) {
 func BenchmarkIsLeader(b *testing.B) {
 	f := newFixture(b)
 	e, _ := f.candidate(f.Client(), "a", nil)
-	f.within(time.Minute, "it leads", e.IsLeader)
+	testwait.Until(b, time.Minute, time.Millisecond, "it leads", e.IsLeader)
 	b.ReportAllocs()
 	for b.Loop() {
 		e.IsLeader()

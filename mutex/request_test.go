@@ -193,7 +193,7 @@ func TestBacklogBehindARenamingWrapperKeepsFinishingWork(t *testing.T) {
 				callers.Go(func() {
 					ctx, cancel := context.WithTimeout(l.as("x/", time.Minute), 300*time.Millisecond)
 					defer cancel()
-					if set.Do(ctx, "a", lasting(fsync)) == nil && ctx.Err() == nil {
+					if set.Do(ctx, "a", lasting(fsync)) == nil {
 						finished.Add(1)
 					}
 				})

@@ -1,4 +1,4 @@
-# Runs raftlock recover on one volume. Follow "Most volumes are lost" in docs/guides/fixed-deployment.md.
+# Runs raftlock recover on one volume. Follow "Most volumes are lost" in docs/guides/fixed-members.md.
 apiVersion: batch/v1
 kind: Job
 metadata:

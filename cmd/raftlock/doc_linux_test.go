@@ -164,13 +164,13 @@ func TestLongFixedDeploymentPage(t *testing.T) {
 	if version, _ := exec.Command("openssl", "version").Output(); !strings.HasPrefix(string(version), "OpenSSL 3") {
 		t.Skip("needs OpenSSL 3")
 	}
-	blocks := shellBlocks(t, "../../docs/guides/fixed-deployment.md")
+	blocks := shellBlocksIn(sectionOf(t, "../../docs/guides/fixed-members.md", "Deployment"))
 	if len(blocks) != len(afterBlock)+1 {
 		t.Fatalf("the page has %d shell blocks, and the test knows %d", len(blocks), len(afterBlock)+1)
 	}
 	contrib, err := filepath.Abs("../../contrib")
 	noError(t, err)
-	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocks(t, "../../docs/guides/certificates.md")[0]
+	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Certificate files"))[0]
 
 	t.Run("Kubernetes", func(t *testing.T) {
 		t.Parallel()
@@ -202,7 +202,7 @@ func TestLongFixedDeploymentPage(t *testing.T) {
 	})
 }
 
-// machines makes three directories look like the machines of docs/guides/fixed-disasters.md. It starts
+// machines makes three directories look like the machines of docs/guides/fixed-members.md. It starts
 // a cluster, and notes a token.
 const machines = `
 export RAFTLOCK_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
@@ -254,11 +254,7 @@ var disasters = map[string]string{
 func TestLongFixedDisastersPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/fixed-disasters.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sections := strings.Split(string(page), "\n## ")[1:]
+	sections := strings.Split(sectionOf(t, "../../docs/guides/fixed-members.md", "Disaster recovery"), "\n### ")[1:]
 	sections = append(sections, sectionOf(t, "../../docs/guides/disasters.md", "The pause is too long"))
 	if len(sections) != len(disasters) {
 		t.Errorf("the page has %d disasters, the test %d", len(sections), len(disasters))
@@ -450,7 +446,7 @@ func wantInOutput(t *testing.T, output string, patterns ...string) {
 func TestLongSecurityPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	wantInOutput(t, runOnThreeMembers(t, shellBlocks(t, "../../docs/guides/security.md")),
+	wantInOutput(t, runOnThreeMembers(t, shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Permissions"))),
 		`\nallowed\nrefused\nreleased invoices/8, which billing::`,
 		`"msg":"force",.*"identity":"oncall","from":"127.0.0.1:\d+",.*"lock":"invoices/8","holder":"billing::.*"reason":"it hangs","result":"done"`,
 		`\nrefused\n$`, `"billing" lacks the permission "lock" for the lock "payroll"`, `does not accept the caller "billing"`)
@@ -462,6 +458,6 @@ func TestLongCertificatesPage(t *testing.T) {
 	if version, _ := exec.Command("openssl", "version").Output(); !strings.HasPrefix(string(version), "OpenSSL 3") {
 		t.Skip("needs OpenSSL 3")
 	}
-	policy := shellBlocks(t, "../../docs/guides/security.md")[:1]
-	wantInOutput(t, runOnThreeMembers(t, append(policy, shellBlocks(t, "../../docs/guides/certificates.md")...)), `\nstdout\nallowed\nMEMBER `)
+	policy := shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Permissions"))[:1]
+	wantInOutput(t, runOnThreeMembers(t, append(policy, shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Certificate files"))...)), `\nstdout\nallowed\nMEMBER `)
 }

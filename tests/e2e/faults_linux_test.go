@@ -305,7 +305,7 @@ func (a *arena) cutClients() func() {
 }
 
 // replaceMember takes the disk of a member away and gives its place to an empty
-// one, as docs/guides/fixed-disasters.md says.
+// one, as docs/guides/fixed-members.md says.
 func (a *arena) replaceMember() func() {
 	s := a.victim()
 	s.kill()

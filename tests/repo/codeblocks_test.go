@@ -17,6 +17,7 @@ type claim struct {
 	page, source, prefix string
 	file, test           string
 	language             string // default: sh
+	section              string // a second-level heading; default: the whole page
 }
 
 var claims = []claim{
@@ -58,10 +59,10 @@ var claims = []claim{
 	{page: "docs/guides/deployment.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongDeploymentPage"},
 	{page: "docs/guides/operations.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
 	{page: "docs/guides/disasters.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
-	{page: "docs/guides/fixed-deployment.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDeploymentPage"},
-	{page: "docs/guides/fixed-disasters.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDisastersPage"},
-	{page: "docs/guides/certificates.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongCertificatesPage"},
-	{page: "docs/guides/security.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongSecurityPage"},
+	{page: "docs/guides/fixed-members.md", section: "Deployment", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDeploymentPage"},
+	{page: "docs/guides/fixed-members.md", section: "Disaster recovery", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDisastersPage"},
+	{page: "docs/guides/security.md", section: "Certificate files", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongCertificatesPage"},
+	{page: "docs/guides/security.md", section: "Permissions", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongSecurityPage"},
 	{page: "docs/guides/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},
 	{page: "docs/guides/monitoring.md", source: "embed/login_test.go", test: "TestLoginNamesTheCallerForThePolicy"},
 }
@@ -71,6 +72,9 @@ var indentation = regexp.MustCompile(`(?m)^\t+`)
 func (c claim) covers(t *testing.T, language, code string) bool {
 	t.Helper()
 	if !strings.HasPrefix(code, c.prefix) {
+		return false
+	}
+	if c.section != "" && !strings.Contains(section(t, c.page, c.section), code) {
 		return false
 	}
 	if c.source == "" {
@@ -110,7 +114,7 @@ func TestClaimsNameTestsThatExist(t *testing.T) {
 		if !strings.Contains(text, "\nfunc "+c.test+"(") {
 			t.Errorf("%s has no %s", file, c.test)
 		}
-		if c.source == "" && !strings.Contains(text, path.Base(c.page)+`")`) {
+		if c.source == "" && !strings.Contains(text, path.Base(c.page)+`"`) {
 			t.Errorf("%s does not read %s", file, c.page)
 		}
 	}

@@ -97,6 +97,17 @@ func prose(t *testing.T, name string) string {
 	return fenced.ReplaceAllString(readText(t, name), "")
 }
 
+// section returns the text under a second-level heading of a document.
+func section(t *testing.T, name, heading string) string {
+	t.Helper()
+	_, text, ok := strings.Cut(readText(t, name), "\n## "+heading+"\n")
+	if !ok {
+		t.Fatalf("%s has no section %q", name, heading)
+	}
+	text, _, _ = strings.Cut(text, "\n## ")
+	return text
+}
+
 // anchors returns the anchors that GitHub gives to the headings of a document.
 func anchors(t *testing.T, name string) (all []string) {
 	t.Helper()

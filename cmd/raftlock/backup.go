@@ -21,16 +21,19 @@ func backupCommand() *cobra.Command {
 	var remote connect.Flags
 	cmd := &cobra.Command{
 		Use:   "backup (--live | --data-dir DIR) FILE",
-		Short: "Write the locks of a member to a file",
-		Long: `Writes the locks and job records to FILE, for raftlock restore. With --live, it asks the
-instances that use --join, and needs the rights of raftlock init. FILE may then be -,
-for standard output. It prefers the leader's state. Any other may be stale: that causes
-a warning, and replaces an existing FILE only with --allow-stale.
+		Short: "Back up the locks and job records to a file",
+		Long: `Writes the locks and job records to FILE, for use with raftlock restore. If FILE exists,
+it must be a regular file, and it is replaced.
 
-Otherwise it reads the data directory of a member, which may run meanwhile.
-The command needs room for a copy of the data directory beside FILE.
-If it is killed, the copy stays. A backup to that directory removes it after 12 hours.
-An existing FILE is replaced. It must be a regular file.`,
+With --live, the backup comes from a running cluster that uses --join. This requires the
+cluster secret or an instance's certificate. Pass - as FILE to write to standard output.
+If no endpoint can reach a leader, the backup may be stale. The command then prints a
+warning, and replaces an existing FILE only with --allow-stale.
+
+With --data-dir, the backup comes from a member's data directory. The member can keep
+running. The command needs disk space for a temporary copy of that directory next to FILE.
+If the command is killed, the copy is left behind. A later backup to the same directory
+removes copies that are more than 12 hours old.`,
 		Example: "  raftlock backup --live --endpoints billing-peers:7101 --secret-file lock.secret locks.backup\n" +
 			"  raftlock backup --data-dir /var/lib/raftlock locks.backup",
 		Args: flags.Exactly("FILE"),
@@ -59,8 +62,8 @@ An existing FILE is replaced. It must be a regular file.`,
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "", "data `directory` of a member")
 	flags.FromEnvironment(cmd, "data-dir")
-	cmd.Flags().BoolVar(&live, "live", false, "ask the running instances at --endpoints")
-	cmd.Flags().BoolVar(&allowStale, "allow-stale", false, "with --live: replace FILE also if no leader has confirmed the state")
+	cmd.Flags().BoolVar(&live, "live", false, "back up from the running instances at --endpoints")
+	cmd.Flags().BoolVar(&allowStale, "allow-stale", false, "with --live: replace FILE even if no leader has confirmed the state")
 	registerOperator(cmd, &remote)
 	return cmd
 }

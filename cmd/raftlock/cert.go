@@ -27,10 +27,10 @@ func certCommand() *cobra.Command {
 	c := &certFlags{}
 	cmd := &cobra.Command{
 		Use:   "cert NAME --secret-file FILE",
-		Short: "Make a certificate for a remote program",
-		Long: `Writes NAME.pem, NAME.key and NAME.ca.pem for a client of a cluster that has a secret.
-NAME is the client's identity in a policy. The certificate cannot join the cluster.
-To renew it, run the command again. That replaces the files.`,
+		Short: "Issue a client certificate for a remote program",
+		Long: `Issues a client certificate from the cluster secret, and writes NAME.pem, NAME.key and
+NAME.ca.pem. NAME is the client's identity in the access policy. The certificate cannot
+be used to join the cluster. To renew it, run the command again, which replaces the files.`,
 		Example: `  raftlock cert billing --secret-file lock.secret
   raftlock ls --cert billing.pem --key billing.key --ca billing.ca.pem`,
 		Args: flags.Exactly("NAME"),

@@ -25,12 +25,16 @@ func checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check FILE",
 		Short: "Check a recorded history of calls for violations",
-		Long: `Reads a history that package history has recorded, and says whether the cluster
-kept its promises. Each violation names a rule and the two operations that break it.
-FILE - is standard input.
+		Long: `Checks a history recorded by package history against the cluster's guarantees. Each
+violation names a rule and the two operations that break it. Pass - as FILE to read
+standard input.
 
-Exit codes: 0 all promises were kept, 1 one was broken, 2 the file is no history,
-3 the history is too thin to tell.`,
+Exit codes:
+
+  0    no guarantee was violated
+  1    a guarantee was violated
+  2    FILE cannot be read as a history
+  3    the result is inconclusive, because no lock was granted twice`,
 		Example: `  raftlock check history.jsonl
   gunzip -c history.jsonl.gz | raftlock check -`,
 		Args: flags.Exactly("FILE"),

@@ -21,18 +21,18 @@ func getCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get NAME",
 		Short: "Show one lock",
-		Long: `Shows one lock: its holder, the fencing token, and the TTL that is left. For a shared
-lock or a semaphore it lists all holders. --waiters adds the queue, in order.
+		Long: `Shows a lock's holder, fencing token and remaining TTL. For a shared lock or a semaphore,
+it lists all holders. With --waiters, it also lists the queue in order.
 
-It exits with 1 if the lock is not known: nobody has taken it, or it was released
-more than a minute ago.`,
+It exits with 1 if the lock is unknown: it was never acquired, or it has been free for
+more than a minute.`,
 		Example: `  raftlock get nightly-report
   raftlock get nightly-report --waiters
   raftlock get nightly-report --json | jq .token`,
 		Args: flags.Exactly("NAME"),
 		RunE: g.run,
 	}
-	cmd.Flags().BoolVar(&g.waiters, "waiters", false, "show who waits")
+	cmd.Flags().BoolVar(&g.waiters, "waiters", false, "list the waiters in the queue")
 	cmd.Flags().BoolVar(&g.json, "json", false, "print a JSON object")
 	g.Register(cmd)
 	g.RegisterTimeout(cmd)

@@ -17,10 +17,11 @@ func groupsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "groups [PATTERN]",
 		Short: "List groups, with their leaders, instances and items",
-		Long: `Lists the groups of package group, sorted by name. Each has a row with its leader and all its
-items, and a row for each instance. PATTERN is as in raftlock ls.
+		Long: `Lists the groups created with package group, sorted by name. Each group has one row with
+its leader and its number of items, followed by one row per instance. PATTERN works as in
+raftlock ls.
 
-The lock of an item is NAME:group:item:ITEM, so raftlock get shows its owner.`,
+To see who owns an item, run raftlock get on its lock, which is NAME:group:item:ITEM.`,
 		Example: `  raftlock groups
   raftlock groups 'shop*' --json`,
 		Args: cobra.MaximumNArgs(1),

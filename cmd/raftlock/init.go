@@ -25,26 +25,29 @@ func initCommand() *cobra.Command {
 	i := &initFlags{}
 	cmd := &cobra.Command{
 		Use:   "init --pause DURATION",
-		Short: "Found a cluster of instances that were started with --join",
-		Long: `Founds a cluster. Run it once, when at least three instances are up. Give the address
-of one of them, or of --join, as --endpoints. It needs the secret, or an instance's
-certificate. For one or two instances, give their number as --expect.
+		Short: "Bootstrap a cluster of instances that were started with --join",
+		Long: `Bootstraps a new cluster. Run it once, when at least three instances are up. To bootstrap
+with one or two instances, pass their number as --expect. Set --endpoints to the value of
+--join, or to the address of one instance. The command requires the cluster secret or an
+instance's certificate.
 
-It refuses unless every address behind --join answers, and no instance has ever met a
-cluster. Make sure that no instance of an earlier cluster runs anywhere else.
+To prevent split brain, it refuses if an address behind --join does not answer, or if an
+instance has ever been in contact with a cluster. Make sure that no instance of an earlier
+cluster is still running elsewhere.
 
-The new cluster grants nothing for --pause, so that holders of an earlier cluster run
-out. Give the longest TTL of your programs, or 0s if there has never been a cluster.
+--pause sets the recovery pause, during which the new cluster grants no locks, so that the
+locks of an earlier cluster can expire. Use the longest TTL of your programs, or 0s if
+there has never been a cluster.
 
-It exits with 1 if a cluster exists or has existed, and with 69 after --timeout.
-The founding may then still finish: run it again to find out.`,
+It exits with 1 if a cluster exists or has existed, and with 69 after --timeout. The
+bootstrap may still complete after a timeout: run the command again to find out.`,
 		Example: "  raftlock init --endpoints billing-peers:7101 --secret-file lock.secret --pause 30s",
 		Args:    flags.Exactly(),
 		RunE:    i.run,
 	}
-	cmd.Flags().DurationVar(&i.request.Pause, "pause", 0, "how long the new cluster grants nothing; required")
-	cmd.Flags().Int64Var(&i.request.TokenAbove, "token-above", 0, "the greatest `token` that your databases have seen; needed only if a clock is wrong")
-	cmd.Flags().IntVar(&i.request.Expect, "expect", 0, "found only with exactly this `number` of instances; default: three or more")
+	cmd.Flags().DurationVar(&i.request.Pause, "pause", 0, "recovery pause: how long the new cluster grants no locks; required")
+	cmd.Flags().Int64Var(&i.request.TokenAbove, "token-above", 0, "highest `token` that your databases have seen; needed only if a clock is wrong")
+	cmd.Flags().IntVar(&i.request.Expect, "expect", 0, "bootstrap only with exactly this `number` of instances; default: three or more")
 	i.Register(cmd)
 	i.RegisterTimeout(cmd)
 	return cmd

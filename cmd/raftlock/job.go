@@ -25,8 +25,9 @@ func jobCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "job",
 		Short: "Run, pause, resume or delete a scheduled job, or show its history",
-		Long: `Steers one job of raftlock cron or of package schedule. raftlock jobs lists them all.
-An unknown job gives exit code 1. With a policy, you need "lock" and "look" for NAME*.`,
+		Long: `Manages one job of raftlock cron or package schedule. Use raftlock jobs to list them all.
+The exit code is 1 if the job is unknown. If the cluster has a policy, you need the
+permissions "lock" and "look" for NAME*.`,
 		Example: `  raftlock job history report
   raftlock job run report --wait
   raftlock job next "0 2 L * *"`,
@@ -34,13 +35,13 @@ An unknown job gives exit code 1. With a policy, you need "lock" and "look" for 
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(jobRunCommand(), jobHistoryCommand(), jobNextCommand(),
-		jobAction("pause", "Pause a job", `Keeps regular runs and retries from starting. A run that has begun finishes, and
-raftlock job run still works. The pause survives deployments.`, changeJob(schedule.Pause, "paused")),
-		jobAction("resume", "End the pause of a job", "Ends a pause. Missed due times run as the job's rule for catching up says.", changeJob(schedule.Resume, "resumed")),
-		jobAction("delete", "Remove a retired job", `Removes a job's record, history and pause. During a run, it refuses with exit code 75.
-With a policy, what another identity has written needs the permission "force".
+		jobAction("pause", "Pause a job", `Prevents scheduled runs and retries from starting. A run in progress finishes, and
+raftlock job run still works. The job stays paused across restarts and deployments.`, changeJob(schedule.Pause, "paused")),
+		jobAction("resume", "Resume a paused job", "Resumes a paused job. The job's catch-up setting decides which missed due times run.", changeJob(schedule.Resume, "resumed")),
+		jobAction("delete", "Remove a retired job", `Deletes a job's record, history and paused state. It exits with 75 if the job is running.
+With a policy, deleting records that another identity wrote requires the permission "force".
 
-Instances that still run register the job again, and may repeat its last due time.`,
+An instance that still schedules the job registers it again, and may repeat its last due time.`,
 			changeJob(schedule.Delete, "deleted; instances that still run register it again, and may repeat its last due time")))
 	return cmd
 }
@@ -91,12 +92,12 @@ func changeJob(change func(context.Context, client.RaftLockClient, string) error
 
 func jobRunCommand() *cobra.Command {
 	var r manualRun
-	cmd := jobAction("run", "Run a job now", `Asks for one run. One instance starts it under the job's lock: within 5s if the job is
-idle or paused, and otherwise after the current run. It is not retried, and moves no
-regular due time. A newer request replaces one that has not started.`, r.run)
+	cmd := jobAction("run", "Run a job now", `Requests a manual run. One instance starts it under the job's lock: within 5s if the job is
+idle or paused, and otherwise after the current run. A manual run is not retried, and does
+not change the schedule. A newer request replaces one that has not started.`, r.run)
 	cmd.Example += "\n  raftlock job run report --due 2026-03-01T02:00:00+01:00 --wait"
 	cmd.Flags().StringVar(&r.due, "due", "", "the past due `time` to repeat, in RFC 3339; default: now")
-	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait for the run, also while no instance is up; exit with 0 if it succeeds, otherwise with 1")
+	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait for the run, even while no instance is up; exit with 0 if it succeeds, otherwise with 1")
 	return cmd
 }
 
@@ -126,7 +127,7 @@ func (r *manualRun) run(ctx context.Context, out io.Writer, locks client.RaftLoc
 
 func jobHistoryCommand() *cobra.Command {
 	var asJSON bool
-	cmd := jobAction("history", "Show the last ten attempts of a job", `Shows the last ten attempts, the newest first. Times are in this machine's time zone.
+	cmd := jobAction("history", "Show the last ten attempts of a job", `Shows the last ten attempts, newest first. Times are in this machine's time zone.
 You can pass a due time to raftlock job run --due.`,
 		func(ctx context.Context, out io.Writer, locks client.RaftLockClient, name string) error {
 			jobs, err := jobrecord.List(ctx, locks, name)

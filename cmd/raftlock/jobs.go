@@ -17,12 +17,12 @@ func jobsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "jobs [PATTERN]",
 		Short: "List scheduled jobs",
-		Long: `Lists the jobs of raftlock cron and of package schedule, sorted by name. Times are in
-this machine's time zone. PATTERN is as in raftlock ls.
+		Long: `Lists the jobs of raftlock cron and package schedule, sorted by name. Times are shown in
+this machine's time zone. PATTERN works as in raftlock ls.
 
-A job is overdue from a due time until a run succeeds. A first attempt that is still
-running has until the next due time. A paused job is not overdue. raftlock job steers
-one job, and shows its history.`,
+A job is overdue if a due time has passed and no run has succeeded since. It is not overdue
+while it is paused, or while its first attempt is running and the next run is not yet due.
+Use raftlock job to manage a single job or to see its history.`,
 		Example: `  raftlock jobs
   raftlock jobs 'report-*' --json`,
 		Args: cobra.MaximumNArgs(1),

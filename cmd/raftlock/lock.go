@@ -11,28 +11,30 @@ func lockCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock NAME [flags] -- COMMAND [ARG...]",
 		Short: "Run a command while holding a lock",
-		Long: `Waits for the lock NAME, and runs COMMAND. It renews the lock while COMMAND runs, and
-releases it afterwards. Machines that run the same line take turns. If only one of
-them should run COMMAND, use raftlock once.
+		Long: `Acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits. The lock is
+renewed while COMMAND runs. Machines that run the same command line take turns. If only one
+of them should run COMMAND, use raftlock once. This command requires Linux.
 
-COMMAND gets the lock's name in RAFTLOCK_LOCK, and its fencing token in RAFTLOCK_TOKEN.
-Send the token with every read and write, and let the receiver refuse smaller ones
-than it has seen.
+COMMAND gets the lock's name in RAFTLOCK_LOCK and its fencing token in RAFTLOCK_TOKEN.
+Send the token with every read and write, and have the receiver reject any token that is
+lower than the highest it has seen.
 
-raftlock lock connects through HTTPS_PROXY, if that is set. To avoid that, list the
+With --shared or --permits, several commands hold the lock at the same time, each with its
+own token. RAFTLOCK_FLOOR is the lowest token that was valid when COMMAND started.
+
+If the lock cannot be renewed, a watchdog process terminates COMMAND's process group before
+another holder can get the lock. It sends SIGTERM, then SIGKILL after --kill-after, even if
+raftlock hangs or is killed. Processes that COMMAND leaves running are terminated in the
+same way before the lock is released. If the whole machine is suspended, the watchdog
+cannot act, and only the fencing token protects your data.
+
+raftlock lock connects through HTTPS_PROXY if it is set. To connect directly, list the
 members in NO_PROXY.
 
-With --shared or --permits, several commands hold the lock at the same time. Each
-has its own token. RAFTLOCK_FLOOR is the smallest one that was valid at the start.
+These signals are forwarded to COMMAND: HUP, INT, QUIT, TERM, USR1, USR2, ALRM, TSTP,
+CONT, and the real-time signals 35 to 64.
 
-If the lock cannot be renewed, a watchdog process ends COMMAND's process group before
-another holder can get the lock. It sends SIGTERM, and SIGKILL after --kill-after.
-That also works if raftlock hangs or is killed. Processes that COMMAND leaves running
-are ended in the same way, before the release. This needs Linux. The watchdog cannot
-help if the whole machine is paused: only the token can.
-
-These signals are passed on to COMMAND: HUP, INT, QUIT, TERM, USR1, USR2, ALRM, TSTP,
-CONT, and the real-time signals 35 to 64. Exit codes:
+Exit codes:
 ` + lockrun.ExitCodes,
 		Example: `  raftlock lock nightly-report --ttl 30s -- ./report --month 2026-11
   raftlock lock deploy --try -- make deploy || echo "somebody else deploys"

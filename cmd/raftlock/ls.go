@@ -19,13 +19,13 @@ func lsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ls [PATTERN]",
 		Short: "List locks",
-		Long: `Lists the locks that are held, sorted by name. It shows the holder, the fencing token,
-how long the lock has been held, the TTL that is left, and the number of waiters.
+		Long: `Lists the locks that are held, sorted by name. Each row shows the holder, the fencing token,
+how long the lock has been held, the remaining TTL, and the number of waiters.
 
-PATTERN must match the whole name. * stands for anything and ? for one character.
-Quote it, so that the shell does not expand it.
+PATTERN must match the whole name: * matches any text, and ? matches one character.
+Quote it so that the shell does not expand it.
 
-The cluster remembers a released lock for a minute. --all shows those too.`,
+The cluster remembers a released lock for one minute. Use --all to include those locks.`,
 		Example: `  raftlock ls
   raftlock ls 'report-*' --contested
   raftlock ls --owner 'web-*' --json`,
@@ -33,10 +33,10 @@ The cluster remembers a released lock for a minute. --all shows those too.`,
 		RunE: l.run,
 	}
 	f := cmd.Flags()
-	f.BoolVar(&l.all, "all", false, "show locks that are free, too")
-	f.BoolVar(&l.contested, "contested", false, "only locks that somebody waits for")
+	f.BoolVar(&l.all, "all", false, "include recently released locks")
+	f.BoolVar(&l.contested, "contested", false, "only locks that have waiters")
 	f.BoolVar(&l.noJobRecords, "no-job-records", false, "hide the locks that store the state of scheduled jobs")
-	f.StringVar(&l.owner, "owner", "", "only locks whose holder's name fits this `pattern`")
+	f.StringVar(&l.owner, "owner", "", "only locks whose holder's name matches this `pattern`")
 	f.Var(&l.metadata, "metadata", "only locks with this `key=value`")
 	f.BoolVar(&l.json, "json", false, "print a JSON array")
 	l.Register(cmd)

@@ -70,12 +70,12 @@ func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "raftlock",
 		Short: "Distributed locks with fencing tokens, on raft",
-		Long: `raftlock runs commands under a distributed lock, shows who holds what, and runs and
-repairs the members of a lock cluster. To see a cluster at work, run: raftlock demo
+		Long: `raftlock runs commands under a distributed lock, inspects locks and jobs, and operates
+a lock cluster. To see a cluster at work, run: raftlock demo
 
-Commands that talk to a cluster need --endpoints, the client addresses of its members.
-A flag that the help shows with [$RAFTLOCK_...] can also come from that variable.
-Without --secret-file, TLS flags and --insecure, the secret comes from RAFTLOCK_SECRET.`,
+Commands that connect to a cluster take its addresses from --endpoints. A flag marked
+[$RAFTLOCK_...] can also be set through that environment variable. The cluster secret is
+read from RAFTLOCK_SECRET, unless you pass --secret-file, a TLS flag or --insecure.`,
 		Example:           "  raftlock lock nightly-report -- ./report\n  raftlock ls\n  raftlock status",
 		Version:           buildinfo.Version(),
 		SilenceErrors:     true, // run prints the error, once

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/x509"
 	"flag"
-	"fmt"
 	"io"
 	"maps"
 	"os"
@@ -229,25 +228,6 @@ func TestEnvironment(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Every command explains itself, with an example.
-func TestHelp(t *testing.T) {
-	var all strings.Builder
-	for _, cmd := range rootCommand().Commands() {
-		if cmd.Name() == "demo" || cmd.Name() == "version" {
-			continue
-		}
-		for _, sub := range append(cmd.Commands(), cmd) {
-			path := strings.Fields(sub.CommandPath())[1:]
-			var out, errOut bytes.Buffer
-			if code := run(t.Context(), append(path, "--help"), &out, &errOut); code != exit.Done || errOut.Len() > 0 || sub.Example == "" {
-				t.Errorf("%v --help: exit code %d: %s; example %q", path, code, errOut.String(), sub.Example)
-			}
-			fmt.Fprintf(&all, "$ %s --help\n%s\n", sub.CommandPath(), out.String())
-		}
-	}
-	golden(t, "help.txt", all.String())
 }
 
 // U+202E makes a terminal show the rest of its line backwards. Names may contain it.

@@ -36,7 +36,7 @@ func memberChanges() []memberChange {
 	return []memberChange{
 		{
 			"add NAME ADDRESS", "Add a new member",
-			"Adds a member. ADDRESS is the host:port at which the other members reach it. Then\nstart it with an empty data directory. It votes when it has caught up with the others.",
+			"Adds a member. ADDRESS is the host:port at which the other members reach it. Then\nstart it with an empty data directory. It becomes a voter once it has caught up.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Add(ctx, &pb.AddMemberRequest{Name: args[0], PeerAddress: args[1]})
 				return err
@@ -44,8 +44,8 @@ func memberChanges() []memberChange {
 			"%s has a place; start it now, with an empty data directory",
 		},
 		{
-			"replace NAME", "Let a member that has lost its disk come back",
-			"Lets a member that has lost its data come back. Then start it with an empty data\ndirectory. The cluster refuses its old directory from now on.",
+			"replace NAME", "Let a member rejoin after it has lost its disk",
+			"Allows a member that has lost its data to rejoin. Then start it with an empty data\ndirectory. The cluster refuses its old directory from now on.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Replace(ctx, &pb.ReplaceMemberRequest{Name: args[0]})
 				return err
@@ -62,7 +62,7 @@ func memberChanges() []memberChange {
 			"%s is no member any more",
 		},
 		{
-			"transfer NAME", "Hand the leadership to a member",
+			"transfer NAME", "Transfer the leadership to a member",
 			"Makes NAME the leader. Use it before you shut down the leader's machine, for example.",
 			func(ctx context.Context, m pb.MembersClient, args []string) error {
 				_, err := m.Transfer(ctx, &pb.TransferLeadershipRequest{Name: args[0]})
@@ -77,14 +77,14 @@ func memberCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "member",
 		Short: "List and change the members of a cluster",
-		Long: `Lists, adds, replaces and removes members, and moves the leadership. You can ask any
-member. A change is done when a majority has it on disk.
+		Long: `Lists, adds, replaces and removes members, and transfers the leadership. You can send these
+commands to any member. A change takes effect once a quorum has written it to disk.
 
-If a change may have been made, look at the list before you repeat it. The name may
-belong to a new member by then, and remove or replace would end that one.
+If the outcome of a change is unknown, check raftlock member list before you retry. The name
+may belong to a new member by then, which a second remove or replace would evict.
 
-If members serve other machines without client certificates, start them with
---allow-member-changes. Otherwise they refuse these commands.`,
+Members that serve other machines without client certificates reject these commands,
+unless they were started with --allow-member-changes.`,
 		Example: `  raftlock member list
   raftlock member replace n2
   raftlock member add n4 10.0.0.4:7101
@@ -125,7 +125,7 @@ func memberListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the members",
-		Long:    "Lists the members of the cluster, and marks those that do not answer. raftlock status says more.",
+		Long:    "Lists the members of the cluster, and marks those that do not answer.\nUse raftlock status for details.",
 		Example: "  raftlock member list\n  raftlock member list --json",
 		Args:    flags.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

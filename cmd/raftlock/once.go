@@ -11,25 +11,25 @@ func onceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "once NAME --every PERIOD [flags] -- COMMAND [ARG...]",
 		Short: "Run a scheduled job on one machine",
-		Long: `Put the same line into the crontab of several machines. One of them runs COMMAND.
-The others wait for it, and run COMMAND only if it fails or its machine dies.
-Give --wait: without it, a few seconds of outage at the start skip the run.
+		Long: `Runs COMMAND on only one of several machines. Put the same line into each machine's crontab.
+One machine runs COMMAND. The others wait, and take over if COMMAND fails or that machine
+dies. Always pass --wait: without it, an outage of a few seconds at the start skips the run.
+This command requires Linux.
 
-After a success, COMMAND does not run again for --every, counted from its start.
-Choose that clearly shorter than the schedule: 20h for a nightly job, 50m for an
-hourly one. --every must also be longer than the job, or a waiting machine may repeat
-it. A new --every counts only from the next run. To run the job again sooner:
-raftlock release NAME:done --force
+After a successful run, COMMAND does not run again for the period --every, counted from the
+start of that run. Choose a period well below the schedule's interval, such as 20h for a
+nightly job or 50m for an hourly one. The period must also be longer than the job, or a
+waiting machine may repeat it. A changed --every applies from the next run on. To run the
+job again sooner, use: raftlock release NAME:done --force
 
-COMMAND has succeeded if it exits with 0, and neither it nor a process that it left
-running was told to end by a signal to raftlock. It runs at least once, not exactly
-once: if its machine dies right after it, it runs again.
+A run succeeds if COMMAND exits with 0, unless a signal sent to raftlock asked COMMAND, or a
+process that it left running, to terminate. COMMAND runs at least once, not exactly once:
+if its machine dies before the success is recorded, it runs again.
 
-COMMAND runs under the lock NAME, as in raftlock lock. Exit codes:
+COMMAND runs under the lock NAME. The exit codes are those of raftlock lock, except:
 
-  0    the job is done, here or elsewhere; nothing is printed
-  75   not run: another machine runs it (--try), or --wait was over
-  the others are those of raftlock lock`,
+  0    the job is done, here or on another machine; raftlock prints nothing
+  75   not run: another machine is running it (--try), or --wait has expired`,
 		Example: `  raftlock once nightly-report --every 20h --wait 3h -- /opt/report.sh`,
 		Args:    o.Arguments,
 		RunE:    o.Run,

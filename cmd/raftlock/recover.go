@@ -25,9 +25,9 @@ type recovering struct {
 func (r *recovering) register(cmd *cobra.Command, dir string) {
 	f := cmd.Flags()
 	f.StringVar(&r.dir, "data-dir", "", dir)
-	f.DurationVar(&r.pause, "pause", 0, "how long the new cluster grants nothing: give the longest TTL of your programs; default: 31 days")
-	f.Int64Var(&r.options.TokenAbove, "token-above", 0, "the greatest `token` that your databases have seen; needed only if a clock is wrong")
-	f.BoolVar(&r.options.DryRun, "dry-run", false, "only say what is known and what would happen")
+	f.DurationVar(&r.pause, "pause", 0, "recovery pause: how long the new cluster grants no locks; use the longest TTL of your programs; default: 31 days")
+	f.Int64Var(&r.options.TokenAbove, "token-above", 0, "highest `token` that your databases have seen; needed only if a clock is wrong")
+	f.BoolVar(&r.options.DryRun, "dry-run", false, "print the plan without carrying it out")
 	flags.FromEnvironment(cmd, "data-dir")
 }
 
@@ -47,20 +47,23 @@ func recoverCommand() *cobra.Command {
 	r, live := &recovering{}, &liveRecovery{}
 	cmd := &cobra.Command{
 		Use:   "recover (--live --pause DURATION | --data-dir DIR)",
-		Short: "Make a cluster serve again, after most voters are lost",
-		Long: `With --live, it recovers running instances that use --join. The instance with the best
-log goes on, and nothing has to restart. It needs the rights of raftlock init. Each
-voter, and each address behind --join, must answer or be named in --gone. Make sure
-that those are off: if most old voters still run, two clusters grant the same locks.
-It refuses while any address of --endpoints hears a leader, whatever --gone says.
+		Short: "Recover a cluster that has lost its quorum",
+		Long: `Recovers a cluster that has permanently lost its quorum. docs/guides/disasters.md has the
+full procedure. If the command is interrupted, run it again.
 
-Otherwise it makes a new cluster from the data directory of one member. Stop ALL members
-first, and run it on ONE of them. Then start all, the others with empty directories.
+With --live, it recovers running instances that use --join, without restarting them. The
+instance with the most recent log becomes the first voter. This requires the cluster secret
+or an instance's certificate. Every voter, and every address behind --join, must either
+answer or be listed in --gone. Make sure that the instances in --gone are shut down: if a
+quorum of the old voters still runs, two clusters grant the same locks (split brain).
+The command always refuses while an address in --endpoints is in contact with a leader.
 
-Holders that this member knows keep their locks. It may not know all of them. So the
-new cluster grants nothing for --pause. docs/guides/disasters.md has the steps.
+With --data-dir, it creates a new cluster from the data directory of one member. Stop ALL
+members first, and run it on ONE of them. Then start that member as usual, and the others
+with empty data directories.
 
-If the command is interrupted, run it again.`,
+Holders that the survivor knows about keep their locks. It may have missed others, so the
+new cluster grants no locks during the recovery pause, which you set with --pause.`,
 		Example: "  raftlock recover --live --endpoints billing-peers:7101 --secret-file lock.secret --pause 30s --dry-run\n" +
 			"  raftlock recover --data-dir /var/lib/raftlock --dry-run\n  raftlock recover --data-dir /var/lib/raftlock --pause 30s",
 		Args: flags.Exactly(),
@@ -81,7 +84,7 @@ If the command is interrupted, run it again.`,
 			return r.print(cmd.OutOrStdout(), &report)
 		},
 	}
-	r.register(cmd, "data `directory` of the member that is left")
+	r.register(cmd, "data `directory` of the surviving member")
 	live.register(cmd)
 	return cmd
 }

@@ -19,17 +19,17 @@ func releaseCommand() *cobra.Command {
 	r := &releasing{}
 	cmd := &cobra.Command{
 		Use:   "release NAME",
-		Short: "Release a lock, also by force",
-		Long: `Releases a lock. Give the holder's --client-id and --token: raftlock get shows them.
+		Short: "Release a lock, by force if necessary",
+		Long: `Releases a lock. Pass the holder's --client-id and --token, which raftlock get shows.
 
---force releases the lock whoever holds it. This does not stop the holder. It notices
-at its next renewal, up to a third of its TTL later. Until then it may work at the same
-time as the next holder, and only fencing tokens protect your data. So use --force
-when you know that the holder is dead.
+With --force, it releases the lock no matter who holds it. This does not stop the holder,
+which only notices at its next renewal, up to a third of its TTL later. Until then it may
+run at the same time as the next holder, and only fencing tokens protect your data.
+Use --force only when you know that the holder is dead.
 
-For a shared lock or a semaphore, --force ends all holders. Add --token to end one.
-If the member cannot list them all, --force relies on the leader's clock.
-A wrong clock can then spare an old holder, or end a new one. Check with raftlock get.`,
+For a shared lock or a semaphore, --force releases all shares. Add --token to release one.
+If the member cannot list all holders, --force selects them by the leader's clock. A wrong
+clock can then miss an old share or release a new one, so check with raftlock get.`,
 		Example: `  raftlock release nightly-report --client-id reporter-1 --token 1795695685863181
   raftlock release nightly-report --force --reason "its machine is gone"`,
 		Args: flags.Exactly("NAME"),
@@ -38,8 +38,8 @@ A wrong clock can then spare an old holder, or end a new one. Check with raftloc
 	f := cmd.Flags()
 	f.StringVar(&r.clientID, "client-id", "", "`name` of the holder")
 	f.Int64Var(&r.token, "token", 0, "fencing `token` of the grant")
-	f.BoolVar(&r.force, "force", false, "release it whoever holds it")
-	f.StringVar(&r.reason, "reason", "", "why you force it: `text` for the audit log of the member")
+	f.BoolVar(&r.force, "force", false, "release the lock no matter who holds it")
+	f.StringVar(&r.reason, "reason", "", "with --force: `text` to record in the member's audit log")
 	flags.FromEnvironment(cmd, "client-id")
 	r.Register(cmd)
 	r.RegisterTimeout(cmd)

@@ -28,17 +28,18 @@ func restoreCommand() *cobra.Command {
 	var empty, alone bool
 	cmd := &cobra.Command{
 		Use:   "restore (--from FILE | --empty) [--name NAME] --data-dir DIR",
-		Short: "Make a new cluster from a backup, after all disks are lost",
-		Long: `Makes the data directory of the first member of a new cluster. Stop ALL members first,
-and run it on ONE of them. Then start all as usual, the others with empty directories.
+		Short: "Restore a cluster from a backup after all disks are lost",
+		Long: `Creates the data directory of the first member of a new cluster. Stop ALL members first,
+and run it on ONE of them. Then start that member as usual, and the others with empty data
+directories. docs/guides/disasters.md has the full procedure.
 
-For instances that use --join, leave --name out: the instance takes its name from the
-directory. If it is started with a name, give that as --name, and add --alone.
-With --from, instances without a log may keep running. They never join the cluster that
---empty makes: if any instance still runs, use raftlock recover --live --empty instead.
+For instances that use --join, omit --name: the instance reads its name from the directory.
+If you start the instance with a name, pass that name as --name and add --alone.
+With --from, instances that have no log can keep running. They never join a cluster created
+with --empty, so if any instance is still running, use raftlock recover --live --empty.
 
-The new cluster grants nothing for --pause, and its tokens are greater than all
-before. docs/guides/disasters.md has the steps.
+The new cluster grants no locks during the recovery pause, which you set with --pause.
+Its fencing tokens are higher than all earlier ones, provided that the clock is correct.
 
 If the command is interrupted, run it again before you start any member.`,
 		Example: `  raftlock restore --from locks.backup --data-dir /var/lib/raftlock --pause 30s
@@ -69,12 +70,12 @@ If the command is interrupted, run it again before you start any member.`,
 			return r.print(cmd.OutOrStdout(), &report)
 		},
 	}
-	r.register(cmd, "data `directory` to make; it must be empty or missing")
+	r.register(cmd, "data `directory` to create; it must be empty or missing")
 	f := cmd.Flags()
-	f.StringVar(&file, "from", "", "`file` that raftlock backup has written")
-	f.BoolVar(&empty, "empty", false, "there is no backup: begin without locks")
+	f.StringVar(&file, "from", "", "`file` written by raftlock backup")
+	f.BoolVar(&empty, "empty", false, "start with no locks, if there is no backup")
 	f.StringVar(&to.Name, "name", "", "`name` of the member that gets the directory")
-	f.BoolVar(&alone, "alone", false, "keep no places for other members, so --name may be new; for instances that use --join")
+	f.BoolVar(&alone, "alone", false, "make this the only member, so --name need not be in the backup; for instances that use --join")
 	f.StringVar(&to.ClusterName, "cluster-name", "", "`name` of the cluster, as for serve; default: raftlock")
 	f.StringVar(&members, "initial-cluster", "", "all members, as for serve: `name=host:port,...`; default: those in the backup")
 	flags.FromEnvironment(cmd, "name", "cluster-name", "initial-cluster")

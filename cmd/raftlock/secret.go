@@ -12,10 +12,10 @@ import (
 func secretCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "secret",
-		Short: "Print a new secret for a cluster",
-		Long: `Prints a random secret of 256 bits. Instances make their certificates from it.
-Whoever has it can do everything in the cluster. Give remote programs a certificate
-instead: raftlock cert.`,
+		Short: "Generate a cluster secret",
+		Long: `Prints a random 256-bit cluster secret, from which instances derive their TLS certificates.
+Anyone who has the secret has full control of the cluster. Give remote programs a client
+certificate from raftlock cert instead.`,
 		Example: "  (umask 077; raftlock secret > lock.secret)",
 		Args:    flags.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -25,17 +25,18 @@ func statusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of each member",
-		Long: `Asks each of --endpoints for its name, its role, how far it has applied the log, how
-many locks are held, its version, and whether it can serve. The leader also reports the
-versions of the others, and how far they are behind.
+		Long: `Shows each endpoint's name, role, applied log index, number of held locks and version,
+and whether it can serve. The leader also reports the other members' versions and
+replication lag.
 
-It exits with 0 if all of them serve, with 1 if some do not, and with 69 if none
-answers. Only --endpoints count for that, so name every member there.
+It exits with 0 if all endpoints serve, with 1 if some do not, and with 69 if none answers.
+Only the members in --endpoints affect the exit code, so list them all.
 
-With --cluster, one address is enough, also that of an instance without a vote. It then
-lists all instances, and says how many voters may fail. It exits with 1 if there is no
-leader, if a member is missing or does not serve, while the voters change, or if there
-are two clusters. It asks all addresses of a name, and the more it has, the more it sees.`,
+With --cluster, it lists all instances and shows how many voters can fail without losing
+the quorum. It exits with 1 if there is no leader, a member is missing or does not serve,
+the voters are changing, or there are two clusters (split brain). The address of any one
+instance is enough, but some problems only show with several. A DNS name stands for all
+of its addresses.`,
 		Example: `  raftlock status --endpoints 10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
   raftlock status --cluster --endpoints billing-peers:7101 --secret-file lock.secret
   raftlock status --json`,
@@ -43,7 +44,7 @@ are two clusters. It asks all addresses of a name, and the more it has, the more
 		RunE: s.run,
 	}
 	cmd.Flags().BoolVar(&s.json, "json", false, "print a JSON array, one object for each endpoint; with --cluster, one object")
-	cmd.Flags().BoolVar(&s.cluster, "cluster", false, "judge the whole cluster, as the endpoints that answer see it")
+	cmd.Flags().BoolVar(&s.cluster, "cluster", false, "check the whole cluster, as seen by the endpoints that answer")
 	s.Register(cmd)
 	s.RegisterTimeout(cmd)
 	return cmd

@@ -23,19 +23,19 @@ func topCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top [SEARCH]",
 		Short: "Show members, locks and queues, live",
-		Long: `Shows what the status page shows: what needs attention, the members, and the
-locks with their holders and queues. The longest queues come first. Press ^C to end.
+		Long: `Shows the status page in the terminal: current problems, the members, and the locks with
+their holders and queues, longest queue first. Press Ctrl-C to quit.
 
-SEARCH is a part of a lock's name. With * or ?, it is a pattern for the whole name.
+SEARCH matches any part of a lock's name. If it contains * or ?, it must match the whole name.
 
-With --once or --json, or when the output is not a terminal, top prints one view
-and ends. It exits with 69 if no member answers.`,
+With --once or --json, or if the output is not a terminal, top prints one view and exits.
+The exit code is then 69 if no member answers.`,
 		Example: `  raftlock top
   raftlock top report --once`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: t.run,
 	}
-	cmd.Flags().BoolVar(&t.once, "once", false, "print one view and end")
+	cmd.Flags().BoolVar(&t.once, "once", false, "print one view and exit")
 	cmd.Flags().BoolVar(&t.json, "json", false, "print one view as a JSON object")
 	t.Register(cmd)
 	return cmd

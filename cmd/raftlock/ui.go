@@ -19,17 +19,17 @@ func uiCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ui",
 		Short: "Show the status page in your browser",
-		Long: `Serves the status page on this machine, and prints its address. Press ^C to end.
+		Long: `Serves the status page on this machine and prints its URL. Press Ctrl-C to quit.
 
-The page is read-only, and shows what your secret or certificate may see. Its address
-has a random key, which keeps other users of this machine out. Do not share it.
+The page is read-only, and shows what your secret or certificate is allowed to see. The URL
+contains a random key that keeps other users of this machine out, so do not share it.
 
-It exits with 69 if no member answers at the start.`,
+It exits with 69 if no member answers at startup.`,
 		Example: `  raftlock ui --endpoints billing-peers:7101 --secret-file lock.secret`,
 		Args:    cobra.NoArgs,
 		RunE:    u.run,
 	}
-	cmd.Flags().Uint16Var(&u.port, "port", 0, "`port` of 127.0.0.1 to listen at; default: a free one")
+	cmd.Flags().Uint16Var(&u.port, "port", 0, "`port` to listen on at 127.0.0.1; default: any free port")
 	u.Register(cmd)
 	u.RegisterTimeout(cmd)
 	return cmd

@@ -20,16 +20,18 @@ func watchCommand() *cobra.Command {
 	w := &watching{}
 	cmd := &cobra.Command{
 		Use:   "watch [PATTERN]",
-		Short: "Print who gets and frees locks",
-		Long: `Prints a line for each lock that matches PATTERN, and then one whenever such a lock
-is granted or freed, until ^C. In PATTERN, * stands for anything and ? for one
-character; quote it. Quick changes may come as one line.
+		Short: "Print locks as they are acquired and released",
+		Long: `Prints a line for each lock that matches PATTERN, and another line whenever such a lock is
+granted or freed. Changes in quick succession may be merged into one line. PATTERN works as
+in raftlock ls. Press Ctrl-C to quit.
 
-If the cluster stops answering, watch says so on standard error and tries again.
-When the cluster is back, it prints all locks again. Exit codes:
+If the cluster stops answering, watch reports that on standard error and keeps retrying.
+When the cluster is back, it prints all matching locks again.
 
-  69   no member answered within --timeout at the start
-  130  ^C, the normal end`,
+Exit codes:
+
+  69   no member answered within --timeout at startup
+  130  interrupted with Ctrl-C, which is the normal way to quit`,
 		Example: `  raftlock watch 'worker/*'
   raftlock watch scheduler --json`,
 		Args: cobra.MaximumNArgs(1),

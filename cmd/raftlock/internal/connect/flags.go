@@ -33,7 +33,7 @@ type Flags struct {
 // Register adds the flags; each can come from the environment too.
 func (c *Flags) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "the `addresses` or name in --join, or else all client addresses: host:port,...")
+	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "`addresses` of the cluster, as host:port,...: the value of --join, or all fixed members' client addresses")
 	f.StringVar(&c.secretFile, "secret-file", "", "`file` with the cluster's secret, instead of certificates")
 	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")
@@ -46,7 +46,7 @@ func (c *Flags) Register(cmd *cobra.Command) {
 
 // RegisterTimeout adds the bound of a command that makes a call or two.
 func (c *Flags) RegisterTimeout(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for an answer of the cluster")
+	cmd.Flags().DurationVar(&c.timeout, "timeout", 10*time.Second, "how long to wait for the cluster to answer")
 	flags.FromEnvironment(cmd, "timeout")
 }
 

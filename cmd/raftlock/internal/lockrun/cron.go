@@ -32,11 +32,11 @@ type Cron struct {
 func (c *Cron) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	c.zone.Register(cmd)
-	f.DurationVar(&c.drain, "drain", 0, "after a signal, let a running COMMAND go on for up to this time; default: end it at once")
-	f.IntVar(&c.maxAttempts, "max-attempts", 0, "give a due time up after this `number` of failed or interrupted runs; default: no limit")
-	f.IntSliceVar(&c.permanent, "permanent-exit-code", nil, "give a due time up if COMMAND exits with this `code`; may be given several times")
-	f.StringVar(&c.catchUp, "catch-up", "newest", "`which` missed times run: newest, all or none")
-	f.DurationVar(&c.maxHold, "max-hold", 0, "end a run after this time, and count it as failed; default: no limit")
+	f.DurationVar(&c.drain, "drain", 0, "how long a running COMMAND may continue after a shutdown signal; default: terminate it immediately")
+	f.IntVar(&c.maxAttempts, "max-attempts", 0, "give up on a due time after this `number` of failed or interrupted runs; default: no limit")
+	f.IntSliceVar(&c.permanent, "permanent-exit-code", nil, "give up on a due time if COMMAND exits with this `code`; repeatable")
+	f.StringVar(&c.catchUp, "catch-up", "newest", "`which` missed due times to run: newest, all or none")
+	f.DurationVar(&c.maxHold, "max-hold", 0, "terminate a run after this time and count it as failed; default: no limit")
 	c.registerHoldFlags(cmd)
 }
 

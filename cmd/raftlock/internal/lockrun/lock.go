@@ -59,15 +59,15 @@ type Lock struct {
 
 // ExitCodes lists the exit codes of the lock command, for its help.
 const ExitCodes = `
-  COMMAND's own, and 128+n if signal n ended it
-  1    also: the cluster's policy or limits refuse the lock; COMMAND has not run
-  64   a flag or an argument is wrong
-  69   no member can be reached, or there is no leader; with --wait, when that was over
-       also: the cluster pauses after a recovery, or shared locks wait for an upgrade
+  COMMAND's own exit code, or 128+n if signal n killed it; otherwise:
+  1    the cluster's policy or limits refuse the lock; COMMAND has not run
+  64   a flag or an argument is invalid
+  69   no member can be reached, or there is no leader (with --wait: until it expired)
+       also: the cluster is in a recovery pause, or shared locks wait for an upgrade
        also: no answer came within --wait; it may be too short, or raftlock was stopped
-  70   the watchdog failed; COMMAND has not run, or was ended
-  75   another holder has the lock: with --try, when --wait was over, or if the queue is full
-  76   the lock was lost before raftlock saw COMMAND and its children end; they no longer run
+  70   the watchdog failed; COMMAND has not run, or was terminated
+  75   the lock is held, and you passed --try, --wait has expired, or the queue is full
+  76   the lock was lost before raftlock saw COMMAND and its children exit; they no longer run
   126  COMMAND cannot be executed
   127  COMMAND was not found`
 
@@ -83,7 +83,7 @@ func (l *Lock) Run(cmd *cobra.Command, _ []string) error { return l.run(cmd, l.r
 // registerFlags adds the flags that lock and once have in common.
 func (l *Lock) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, also during an outage; at most 24h; default: until it is granted or an outage ends the wait, with a new place in the queue every 24h")
+	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, even through an outage; at most 24h; default: until the lock is granted or the cluster is unavailable, requeuing every 24h")
 	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
 	flags.FromEnvironment(cmd, "wait")
 	l.registerHoldFlags(cmd)
@@ -92,11 +92,11 @@ func (l *Lock) registerFlags(cmd *cobra.Command) {
 // registerHoldFlags adds those that cron has, too.
 func (l *Lock) registerHoldFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringArrayVar(&l.and, "and", nil, "hold the lock `name`, too: all locks or none; may be given several times")
-	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "the lock expires this long after its holder dies; at least 1s; it is renewed at least three times in that time")
-	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher one get the lock first")
-	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; may be given several times")
-	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: made of host, process and a random part")
+	f.StringArrayVar(&l.and, "and", nil, "also hold the lock `name`, acquiring all locks or none; repeatable")
+	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "time until the lock expires if it is not renewed; at least 1s; raftlock renews it at least three times per TTL")
+	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher priority get the lock first")
+	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; repeatable")
+	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: host name, process ID and a random suffix")
 	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
 	flags.FromEnvironment(cmd, "ttl", "priority", "client-id", "kill-after")
 	l.conn.Register(cmd)

@@ -25,7 +25,7 @@ type Once struct {
 
 // Register adds the flags of once to cmd.
 func (o *Once) Register(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&o.every, "every", 0, "the `period` in which the job does not run again; at most the cluster's longest TTL")
+	cmd.Flags().DurationVar(&o.every, "every", 0, "`period` during which a successful job does not run again; at most the cluster's maximum TTL")
 	o.registerFlags(cmd)
 }
 

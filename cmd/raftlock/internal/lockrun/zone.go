@@ -15,7 +15,7 @@ type Zone struct{ name string }
 
 // Register adds the flag to cmd.
 func (z *Zone) Register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&z.name, "time-zone", "UTC", "the `zone` of EXPRESSION, such as Europe/Berlin")
+	cmd.Flags().StringVar(&z.name, "time-zone", "UTC", "time `zone` of EXPRESSION, such as Europe/Berlin")
 }
 
 // Options returns the options for an expression, and prints its warnings. Without the flag, the

@@ -43,9 +43,10 @@ func (in *Instance) unheardVoters(k *knowledge) []autopilot.Seat {
 }
 
 // noteReady closes ready if the cluster serves this instance. It gives the voters a moment to
-// answer, so that the first probe after that passes in a healthy cluster.
+// answer, so that the first probe after that passes in a healthy cluster. An instance that still
+// looks for an original is not ready: a copy that starts now would have the same claim to its seat.
 func (in *Instance) noteReady(k *knowledge) {
-	if chans.IsClosed(in.ready) {
+	if chans.IsClosed(in.ready) || !chans.IsClosed(in.unique) {
 		return
 	}
 	returned := k.seat.serves() && k.seat.resumed

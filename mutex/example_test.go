@@ -8,9 +8,10 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/mutex"
+	"github.com/raftlock/raftlock/mutex/testdata/certmagic"
 )
 
-// These two are the programs of docs/guides/mutex.md.
+// These are the programs of docs/guides/mutex.md.
 
 func saveCart(ctx context.Context, locks client.RaftLockClient, save func(context.Context, int64) error) error {
 	carts := mutex.New(locks, mutex.Keep(time.Second), mutex.WithTTL(10*time.Second))
@@ -72,5 +73,35 @@ func TestProgramsOfTheGuide(t *testing.T) {
 		if l.wantHeld("cart/17", false); saved != 2 {
 			l.Errorf("%d programs have worked under their lock", saved)
 		}
+	})
+}
+
+type lockedStorage struct {
+	*certmagic.FileStorage
+	locks *mutex.Set
+}
+
+func (s lockedStorage) Lock(ctx context.Context, name string) error {
+	return s.locks.Lock(ctx, name)
+}
+
+func (s lockedStorage) TryLock(ctx context.Context, name string) (bool, error) {
+	return s.locks.TryLock(ctx, name)
+}
+
+func (s lockedStorage) Unlock(ctx context.Context, name string) error {
+	return s.locks.Unlock(ctx, name)
+}
+
+func TestGuideReplacesTheFileLocksOfCertmagic(t *testing.T) {
+	bubble(t, func(l lab) {
+		storage := lockedStorage{&certmagic.FileStorage{}, l.process().Set}
+		l.must(storage.Lock(l.Context(), "issue"))
+		l.wantHeld("issue", true)
+		if got, err := storage.TryLock(l.Context(), "issue"); got || err != nil {
+			t.Errorf("TryLock of a held lock returns %v, %v", got, err)
+		}
+		l.must(storage.Unlock(l.Context(), "issue"))
+		l.wantHeld("issue", false)
 	})
 }

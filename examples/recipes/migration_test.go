@@ -11,7 +11,8 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// migrated is the program of docs/guides/migration.md. Its other versions are in bench/migration_test.go.
+// migrated is the program of docs/guides/locks.md and docs/guides/migration.md.
+// Its other versions are in bench/migration_test.go.
 func migrated(ctx context.Context, locks client.RaftLockClient, work func(context.Context) error) error {
 	return client.Do(ctx, locks, "invoices", func(ctx context.Context, token int64) error {
 		return work(ctx) // ctx ends if the lock is lost

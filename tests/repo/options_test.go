@@ -1,0 +1,46 @@
+package repo
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// optionDecl matches an exported function that begins with "With", or returns an option.
+var optionDecl = regexp.MustCompile(`(?m)^func (?:(With\w+)\(|([A-Z]\w*)\(.*\) \w*Option \{)`)
+
+func TestEveryOptionIsInTheTableOfItsPage(t *testing.T) {
+	for dir, tables := range map[string]string{
+		"client":   section(t, "docs/guides/locks.md", "Options") + section(t, "docs/guides/published-api.md", "Handles and renewers"),
+		"mutex":    section(t, "docs/guides/mutex.md", "Options"),
+		"group":    section(t, "docs/guides/groups.md", "Options"),
+		"schedule": section(t, "docs/guides/jobs.md", "Options"),
+	} {
+		for _, option := range optionsOf(t, dir) {
+			if !strings.Contains(tables, "\n| `"+option+"(") {
+				t.Errorf("%s.%s has no row in the option table of its guide", dir, option)
+			}
+		}
+	}
+}
+
+func optionsOf(t *testing.T, dir string) (options []string) {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		if isTest(name) {
+			continue
+		}
+		for _, m := range optionDecl.FindAllStringSubmatch(readText(t, name), -1) {
+			options = append(options, m[1]+m[2])
+		}
+	}
+	if len(options) == 0 {
+		t.Fatalf("found no options in %s", dir)
+	}
+	return options
+}

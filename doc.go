@@ -3,9 +3,9 @@
 //
 //   - [github.com/raftlock/raftlock/embed] starts this instance's part of the cluster.
 //   - [github.com/raftlock/raftlock/client] takes locks, also as a remote SDK. It has the published API.
-//   - [github.com/raftlock/raftlock/group] tells who leads, who is alive, and who owns what.
+//   - [github.com/raftlock/raftlock/group] elects a leader, and spreads work over instances.
 //   - [github.com/raftlock/raftlock/mutex] has mutexes by name, for locks that are used often.
-//   - [github.com/raftlock/raftlock/schedule] runs jobs.
+//   - [github.com/raftlock/raftlock/schedule] runs cron jobs.
 //   - [github.com/raftlock/raftlock/testcluster] runs a whole cluster in a unit test.
 //
 // # Take a lock, and run a job
@@ -43,54 +43,41 @@
 //	}
 //
 // On a laptop, set RAFTLOCK_STANDALONE=true. In production, set RAFTLOCK_JOIN, RAFTLOCK_SECRET and
-// RAFTLOCK_DATA_DIR, and run "raftlock init" once. [First steps] takes a service all that way.
+// RAFTLOCK_DATA_DIR, and run "raftlock init" once. [First steps] shows each step.
 //
-// # What it promises
+// # Guarantees
 //
-// One holder. A lock has at most one holder in the table, unless all its holders asked
-// for shares (client.Shared, client.Permits). Every grant has a
-// token (Lock.Version), unique and growing over all locks of the cluster, also
-// over restarts and changes of the leader; a renewal keeps it.
+//   - Mutual exclusion. A lock has at most one holder, unless all holders use client.Shared or
+//     client.Permits.
+//   - Fencing tokens. Every grant has a unique token (Lock.Version). Tokens increase across all
+//     locks, restarts and leader changes. A renewal keeps the token.
+//   - No early expiry. Unless it is released or withdrawn, a grant lasts at least one TTL from
+//     its request, whichever members fail. TTLs stop counting down while there is no leader.
+//   - Durability. A call is acknowledged when a quorum has it on disk. A call that may have been
+//     applied fails with client.ErrOutcomeUnknown. Retry it with the same RequestID to get its result.
+//   - Fairness. Waiters are served by priority, then in order of arrival. A release grants the lock
+//     to the next waiter in the same commit. A waiter keeps its queue position if it reconnects
+//     within 2 s of a disconnect, or 10 s of a leader change.
+//   - Linearizable reads, at every member.
 //
-// Never early. A grant ends when it is released, withdrawn, or when its TTL has
-// passed since the request that was answered, and not before, whichever members
-// die. Time without a leader is added to what a holder has left, never taken.
+// A member never exits your process, panics into your code, handles signals, writes to a standard
+// stream, or leaks a goroutine. Any number of members can share a process. If a member fails,
+// [Node.Done] and [Node.Err] report it. Its dependencies register [some names] globally.
 //
-// Nothing acknowledged is lost. A call is answered when its effect is on the
-// disks of a majority. A call that was proposed and not answered ends as
-// client.ErrOutcomeUnknown, never as a refusal; the same call made again with
-// the same RequestID finds out.
+// # Limits
 //
-// In turn. Who waits for a lock is granted it by priority, then in the order of
-// the log; the release that frees a lock grants it, in one commit. A wait keeps
-// its place when the leader dies or a connection breaks.
+// No lock service can stop a process that does not know that it has lost its lock, for example
+// because it was frozen. So the protected resource must store the highest token that it has seen,
+// and reject lower ones. Package fence has code for databases, files, HTTP and object stores.
 //
-// Linearizable reads, from every member.
+// Wall clocks determine the due times of jobs, but never expire a lock. A new leader raises the
+// token counter to its wall clock in microseconds. So tokens keep increasing after a restore or a
+// new bootstrap, unless the clock was set back.
 //
-// The process stays yours. A member never ends the process, panics across the border
-// of this package, catches signals, writes to a standard stream, or leaves a
-// goroutine behind; it keeps no global state, so that any number of members may
-// share a process. What ends a member shows in [Node.Done] and [Node.Err].
-// An import registers [some names] globally.
-//
-// # What it refuses
-//
-// It does not stop a process that believes in a lock it has lost, as one that
-// was suspended does: no lock service can. What the lock protects must remember
-// the greatest token it has seen and refuse smaller ones; package fence is that
-// half, with recipes for databases, files, HTTP and object stores.
-//
-// Wall clocks set the due times of jobs, but never end a lock. The first entry of each term
-// carries its leader's wall clock in microseconds, and no token of the term is
-// below that. It keeps tokens growing when a cluster is restored from a copy or
-// made anew, unless the clock was set back in between.
-//
-// A member whose data directory is gone, or is another one than its cluster
-// knows, has lost the votes it gave, and does not take part (ErrDiskLost). With
-// Join, the leader replaces it, and the instance goes on. What
-// a newer version wrote ends the member before it is applied
-// (ErrUnknownFormat). A log that does not read back as it was written is not
-// opened (ErrCorrupt), but for the torn end that a crash leaves.
+// A member whose data directory was lost or replaced has forgotten its votes, and stops with
+// ErrDiskLost. With Join, the leader replaces that member, and the instance keeps running. Data
+// from a newer version stops a member with ErrUnknownFormat before it is applied. A damaged log
+// is ErrCorrupt, except for the torn last write that a crash can leave.
 //
 // # Structure
 //
@@ -100,7 +87,7 @@
 //
 // Call [Open] yourself only to give a member your own [Storage] or [Transport].
 //
-// [Design] says how it all works. [Guarantees] names the tests of each promise.
+// [Design] explains the implementation. [Guarantees] names the tests of each guarantee.
 //
 // [First steps]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
 // [some names]: https://github.com/raftlock/raftlock/blob/main/docs/reference/linking.md

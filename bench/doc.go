@@ -55,7 +55,7 @@
 // # Silent leader
 //
 // Five instances with Join are processes, and the leader gets SIGSTOP. Each other instance and four
-// remote clients have one caller. Its pause lasts until it is normal again.
+// remote clients have one caller. We take the time until its calls are normal again.
 //
 // # Keep
 //

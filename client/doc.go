@@ -2,7 +2,7 @@
 // [RaftLockClient] with its builder and helpers, and five functions for the usual cases:
 //
 //   - [Do] runs a function while it holds a lock.
-//   - [Hold] takes a lock that you release in another place.
+//   - [Hold] takes a lock that you release in another function.
 //   - [Once] runs a function on one instance, and remembers its success.
 //   - [Lead] runs a function on one instance at a time, and again after it lost the lock.
 //   - [Dial] connects to a cluster. If your program embeds a member, use its Client instead.
@@ -19,14 +19,14 @@
 //
 // Do waits for the lock, renews it, and releases it when the function returns. If the lock
 // is lost, Do cancels the function's context before another holder can get the lock. Real
-// work must stop then. That cannot stop a paused process, or a write that is already sent.
-// So send the token with every read and write, and check it there: see
+// work must stop then. That cannot stop a frozen process, or a write that is already sent.
+// So send the token with every read and write, and check it in your store: see
 // [github.com/raftlock/raftlock/fence].
 //
-// The options are [WithTTL], [WithWait], [NoWait], [WithPriority], [WithMetadata] and
-// [WithClientID]. [And] takes several locks. [Shared] and [Permits] allow several holders.
-// [Locks] lists locks, and [Watch] tells when their holders change. [Wanted] tells a holder that
-// somebody waits. For locks that are used often, see [github.com/raftlock/raftlock/mutex].
+// The options are [WithTTL], [WithWait], [NoWait], [WithMaxHold], [WithPriority], [WithMetadata]
+// and [WithClientID]. [And] takes several locks, [Shared] a read lock, and [Permits] a semaphore.
+// [Locks] lists locks, and [Watch] reports changes of their holders. [Wanted] tells a holder that
+// another caller waits. For hot locks, see [github.com/raftlock/raftlock/mutex].
 //
 // # The published API
 //
@@ -50,15 +50,15 @@
 // The interfaces never get another method, so your mocks keep compiling. A client over the
 // network and an embedded member's client behave the same.
 //
-// # Promises
+// # Guarantees
 //
 // A lock has at most one holder, unless all its holders use Shared or Permits. A grant never
 // expires before its TTL has passed. Its Version is the fencing token, which is unique and
-// grows over all locks of the cluster.
+// increases across all locks of the cluster.
 //
 // # Errors
 //
-// A call to the cluster fails with a [*ClientError] around one of the Err… values. The loss
+// A call to the cluster fails with a [*ClientError] that wraps one of the Err… values. The loss
 // of a lock is [ErrLockLost], and need not be a ClientError. Test an error with errors.Is, never
 // with == or by its text. A refused call also returns a result, which says why and when to
 // try again. The client does not retry what the cluster has refused.

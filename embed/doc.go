@@ -39,15 +39,15 @@
 // A [Config] has one of three modes. [ConfigFromEnv] reads it from the environment.
 //
 //   - Join (RAFTLOCK_JOIN) is for production. Give all instances one DNS name that lists them, a
-//     Secret and a DataDir, and run "raftlock init" once. The cluster then [chooses its voters].
-//     Set Ephemeral if the directory goes with its instance.
+//     Secret and a DataDir, and bootstrap with "raftlock init". The cluster then [chooses its voters].
+//     Set Ephemeral if the directory is not on a persistent volume.
 //   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance, for a laptop.
 //   - InitialCluster (RAFTLOCK_INITIAL_CLUSTER) lists [fixed members], which keep their names and disks.
 //
 // [Start] waits until the cluster serves, and [Open] does not. Call [Member.Close] at each
 // shutdown, after your requests and jobs have ended.
 //
-// # Serving others
+// # Serving remote clients
 //
 // Remote programs connect with [client.Dial]: to the name in Join, or to ListenClient.
 // [Member.RegisterService] serves them on your own gRPC server instead. For your HTTP server, there
@@ -59,7 +59,7 @@
 // A process may run any number of members. The package sets no signal handler,
 // and writes to no standard stream. But it links etcd's write-ahead log, which registers
 // Prometheus collectors and protobuf files globally. [Linking] lists them, and has the
-// remedy for the panic `proto: file "auth.proto" is already registered`.
+// fix for the panic `proto: file "auth.proto" is already registered`.
 //
 // [First steps]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
 // [chooses its voters]: https://github.com/raftlock/raftlock/blob/main/docs/guides/join.md

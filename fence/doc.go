@@ -1,9 +1,8 @@
-// Package fence is the resource's half of fencing tokens. A lock cluster proves
-// with a growing token (Lock.Version) who holds a lock; only what the lock
-// protects can refuse a holder that has lost it and does not know, because it
-// was suspended, or because its write was under way in the network for long.
-// For that the resource remembers the greatest token it has seen and refuses
-// smaller ones.
+// Package fence checks fencing tokens at the resource that a lock protects.
+//
+// A holder can lose its lock without knowing it, because its process was frozen or its write was
+// delayed in the network. Only the resource can stop such a holder. It stores the highest token
+// (Lock.Version) that it has seen, and rejects lower ones.
 //
 //	var guard fence.Guard // one for each process that owns the resource
 //
@@ -13,62 +12,52 @@
 //		})
 //	}
 //
-// The package imports nothing but the standard library, and no other package of
-// the module: what a lock protects need not know the cluster.
+// The package imports only the standard library, and needs no connection to the cluster.
 //
-// # What it promises
+// # Guarantees
 //
-// A token that is smaller than one the guard has seen for the same resource is
-// refused with [ErrStale], and its action is not begun. An equal token is let
-// through: it is the same holder. The order of accepted tokens never falls.
+// If a token is lower than one that the guard has seen for the same resource, the guard returns
+// [ErrStale], and does not start the action. It accepts an equal token, which comes from the same holder.
 //
-// Check and action are one: actions on one resource run one after the other, so
-// that nothing comes between the check of [Guard.Do] and its action. Actions on
-// different resources do not wait for each other.
+// [Guard.Do] checks the token and runs the action atomically: actions on one resource run one at a
+// time. Actions on different resources do not wait for each other.
 //
-// A token counts as seen from the moment it comes, whatever becomes of its
-// action, because a greater token proves that every smaller one's grant is over.
-// Reads count as much as writes, if they are made through the guard: after the
-// new holder's read no older holder's write comes any more.
+// The guard records a token as soon as it arrives, even if its action fails, because a higher token
+// proves that all earlier grants have ended. So make reads through the guard too. After the new
+// holder's first read, no earlier holder can write.
 //
-// The holders of a shared lock or a semaphore have different tokens at the same
-// time. They send their floor too, and the resource calls [Guard.Admit].
+// The holders of a shared lock or a semaphore have different tokens at the same time. They also
+// send Lock.Floor, and the resource calls [Guard.Admit].
 //
-// # What it refuses
+// # Limits
 //
-// It keeps nothing on a disk. A guard that was made anew has seen nothing, and
-// would let the next stale token through. So the greatest token has to be durable
-// together with the data, changed in one step with it; at a start it is told to
-// the guard with [Guard.Check], or the data's own token is what is compared, as
-// in the recipes below, which need no guard.
+// A guard is not persistent, so after a restart it would accept a stale token. Store the highest
+// token atomically with the data, and pass it to [Guard.Check] at startup. Or compare tokens in the
+// store itself, as the recipes for databases and files do without a guard.
 //
-// It does not span processes: two that write to the same database each have
-// their own guard, and neither sees what the other has. Then the comparison
-// belongs into the database.
+// A guard works within one process. If several processes write to the same database, the database
+// must compare the tokens.
 //
-// It does not say whether a token is genuine. Whoever can send any number can
-// send the greatest there is, and shut everybody else out until [Guard.Forget].
-// Let only those speak to the resource who may take the lock.
+// A guard does not authenticate tokens. A caller that sends a very high number locks out all others
+// until [Guard.Forget]. Give access to the resource only to callers that may take the lock.
 //
-// It does not bound its own memory: it keeps one number for each name that it
-// was given with a valid token (some 200 bytes with the name). Names that callers
-// can make up need a check before, or a [Guard.Forget] after. [Guard.Len] tells
-// how many there are.
+// A guard's memory is unbounded. It needs about 200 bytes for each resource name. If callers choose
+// the names, validate them first, or call [Guard.Forget] afterwards. [Guard.Len] counts the names.
 //
 // # Recipes
 //
-// Each of them is run by the tests; take what you need.
+// The tests run each of these recipes.
 //
 //   - An HTTP service: [Guard.Handler], and the example with it.
 //   - PostgreSQL, MySQL, MariaDB, SQLite and Redis: [docs/guides/stores.md]. Tokens have 16
 //     digits. They fit neither a 32-bit column nor a number that Lua prints.
-//   - A file: the example named file. The token stands in the file, which is
-//     replaced as a whole under a file lock.
+//   - A file: the example named file. The token is stored in the file, which is
+//     replaced atomically under a file lock.
 //   - An object store with conditional puts (If-Match): the example named
 //     objectStore. The SDK must not repeat such a put by itself, or the change must
 //     be idempotent.
 //
-// [docs/guides/tokens.md] tells what tokens can do and what they cannot.
+// [docs/guides/tokens.md] explains what tokens can and cannot do.
 //
 // [docs/guides/stores.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/stores.md
 // [docs/guides/tokens.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/tokens.md

@@ -1,4 +1,5 @@
-// Package group tells the instances of a service who leads, who is alive, and who owns what.
+// Package group elects a leader among the instances of a service, lists the live instances, and
+// spreads work such as partitions over them.
 //
 //	election := group.NewElection(locks, "billing")
 //	go election.Run(ctx, nil)
@@ -8,11 +9,11 @@
 //		func(ctx context.Context, partition string, token int64) error { … },
 //		group.WithSticky(time.Minute))
 //
-// [Announce] and [Watch] give the list of living instances. [Election.Leader] and [WatchOwners] say where
+// [Announce] and [Watch] give the list of live instances. [Election.Leader] and [WatchOwners] say where
 // to forward a request. All of them work with any client, and keep their state in ordinary locks.
 //
-// Lists and placements only advise. Who may act is decided by a lock alone, and a lock cannot stop
-// a paused process. So send the token with every write: see [github.com/raftlock/raftlock/fence].
+// Lists of instances and owners can be out of date. Only a lock decides who may act, and a lock cannot
+// stop a frozen process. So send the token with every write: see [github.com/raftlock/raftlock/fence].
 //
 // [docs/guides/groups.md] is the guide.
 //

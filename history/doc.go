@@ -1,5 +1,5 @@
-// Package history records what clients of a lock cluster do, and says whether the
-// cluster kept its promises to them.
+// Package history records the calls of a lock cluster's clients, and checks them against the
+// cluster's guarantees.
 //
 //	rec := history.New()
 //	a, b := rec.Client(cl, "a"), rec.Client(cl, "b") // clients like any other
@@ -12,38 +12,36 @@
 // written as lines of JSON and checked elsewhere: by Read and Check, or by the
 // command `raftlock check`.
 //
-// # What it promises
+// # What Check reports
 //
-// Check takes O(n log n). Each of the Rules speaks only of what is certain, and so
-// is silent about every history that a correct cluster can cause, whatever was
-// lost, late, repeated or without a leader in it: an operation is known to have
-// had its effect between its call and its answer; one without an answer may have
-// it at any time, or never; a hold is guaranteed from its answer to the end that
-// was promised, and no longer than to the call of a release. A violation names two
-// operations and says in words what does not go together.
+// Check takes O(n log n) time. It reports no false positives for a correct cluster, even with lost,
+// delayed or repeated messages, or without a leader. Its Rules assume only the following:
 //
-// # What it refuses
+//   - An operation takes effect between its call and its response.
+//   - An operation without a response may take effect at any later time, or never.
+//   - A lock is held from the response until its promised expiry, or until a release is called.
 //
-// It does not prove that a cluster is correct. What is not certain in a history is
-// not held against it: Report.Compared tells for each rule how often it had
-// something to compare, and Report.Thin that the history says nothing about
-// exclusion. Rules about what is late measure only time in which answers are seen
-// to come, because time without a leader counts for nobody: to have them speak,
-// let some client look at a lock every few milliseconds. Those about queues need
-// looks with IncludeWaiters: nothing else shows that somebody waits.
+// A violation names two operations, and explains why they conflict.
 //
-// Who records must record everything that ends holds. A release, or a withdrawal,
-// by a client that is not wrapped makes a correct history look wrong; and so does a
-// grant that its owner asked for before, past the recorder.
+// # Limits
 //
-// # The format
+// A passing check does not prove that a cluster is correct. Report.Compared counts how often each
+// rule applied. Report.Thin means that the history has no evidence about mutual exclusion.
 //
-// A history is a text of lines, each a JSON object. The first is
+// The rules about lateness count only time in which responses arrive, because TTLs stop counting
+// down without a leader. To exercise them, let a client read a lock every few milliseconds. The
+// rules about queues need reads with IncludeWaiters, because nothing else shows the waiters.
+//
+// Record every call that can end a hold. A release or withdrawal through an unwrapped client makes
+// a correct history look wrong. So does a grant that its owner first requested through one.
+//
+// # File format
+//
+// A history has one JSON object per line. The first is
 //
 //	{"format":"raftlock-history","version":1}
 //
-// and each of the others an operation, with the fields of Op; all times are
-// nanoseconds since the recording began. It is frozen: what older readers would
-// misunderstand gets another version, and a field that a reader does not know is
-// an error. A history has version 2 if it tells of shared locks or semaphores.
+// Each further line is an operation, with the fields of Op. Times are nanoseconds since the start
+// of the recording. The format is stable: an incompatible change gets a new version, and readers
+// reject unknown fields. A history with shared locks or semaphores has version 2.
 package history

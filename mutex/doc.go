@@ -1,4 +1,4 @@
-// Package mutex has mutexes by name, for all processes of a cluster.
+// Package mutex has named distributed mutexes, for locks that a process takes often.
 //
 //	carts := mutex.New(locks, mutex.Keep(time.Second))
 //	defer carts.Close(context.WithoutCancel(ctx))
@@ -11,9 +11,9 @@
 // each name. The mutexes are ordinary locks: they exclude client.Do and raftlock lock.
 // With Keep, a lock stays with its process until another one asks for it.
 //
-// A Set also has Lock and Unlock by name. So it is a Locker for certmagic as it is.
+// A Set also has Lock, TryLock and Unlock by name, so it implements certmagic's Locker and TryLocker.
 //
-// [docs/guides/mutex.md] says when to choose what.
+// [docs/guides/mutex.md] has the options, and shows how to combine a Set with a certmagic storage.
 //
 // [docs/guides/mutex.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/mutex.md
 package mutex

@@ -1,5 +1,5 @@
 // Package oteltrace shows locks in OpenTelemetry traces: how long a request waited for
-// a lock, and how long it held it. It is a package of its own, so that other programs
+// a lock, and how long it held it. It is a separate package, so that other programs
 // do not link OpenTelemetry.
 //
 //	locks := oteltrace.Wrap(member.Client(), provider) // or a client of client.Dial
@@ -13,9 +13,9 @@
 // Both have the attributes raftlock.lock and raftlock.client, and raftlock.token once
 // the lock is granted. A wait that fails has the status Error, and raftlock.holder if
 // the cluster named the holder. A hold has raftlock.end: released, lost, expired or closed.
-// The ":done" locks of client.Once have no hold: nobody releases them.
+// The ":done" locks of client.Once have no hold span, because they are never released.
 //
-// A client over the network sends the trace along, in the W3C header traceparent. To
+// A remote client propagates the trace in the W3C header traceparent. To
 // continue it in the member, add an option to the member's gRPC server:
 //
 //	embed.Config{ServerOptions: []grpc.ServerOption{oteltrace.ServerOption(provider)}}

@@ -9,13 +9,13 @@
 //
 // A job runs at least once, not exactly once. If its instance dies before the success is
 // recorded, another one repeats the run with the same due time. To prevent duplicates, store
-// that time in the same transaction as the result, and look there first.
+// that time in the same transaction as the result, and check for it before you start.
 //
-// Runs hold a lock, so they do not overlap. But a lock cannot stop a paused process. So send
+// Runs hold a lock, so they do not overlap. But a lock cannot stop a frozen process. So send
 // the token with every read and write: see [github.com/raftlock/raftlock/fence].
 //
 // In production, pass [WithDrain] to [Run], so that a deployment lets a run finish. [Trigger], [Pause],
-// [Resume], [Delete] and [History] steer a job from any process. [Next] shows what an expression means.
+// [Resume], [Delete] and [History] manage a job from any process. [Next] lists upcoming due times.
 //
 // [docs/guides/jobs.md] is the guide.
 //

@@ -1,6 +1,6 @@
-// Package storage is the contract of a member's disk, and a disk in memory.
+// Package storage defines the interface of a member's persistent storage, and implements it in memory.
 //
-// Most programs never see it: package embed gives each member a data directory. Implement
+// Most programs do not need it: package embed gives each member a data directory. Implement
 // Storage if you keep the log somewhere else. Use MemoryStorage in tests:
 //
 //	node, err := raftlock.Open(raftlock.Config{Name: "n1", Storage: storage.NewMemoryStorage()})

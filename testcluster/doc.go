@@ -1,6 +1,6 @@
-// Package testcluster is a whole lock cluster in a unit test: real members,
-// with real raft and the real lock table, on disks and a network in memory. No
-// port is opened, no file written, and no goroutine is left when the test ends.
+// Package testcluster runs a whole lock cluster in a unit test. Its members use the real raft and
+// lock table, with in-memory disks and an in-memory network. It opens no port, writes no file, and
+// leaves no goroutine behind.
 //
 //	func TestMyService(t *testing.T) {
 //		c := testcluster.New(t, 3)
@@ -12,72 +12,72 @@
 // Inside a testing/synctest bubble everything works unchanged and time is
 // virtual: an idle hour costs milliseconds. Give New the bubble's own t.
 //
-// [Explore] chooses the faults for you, and aims them at the calls of your fake store, to find
+// [Explore] chooses the faults for you, and injects them at the calls of your fake store, to find
 // locking bugs in your service. [docs/guides/testing.md] shows a bug, its timeline and the fix.
 //
 // # Faults
 //
-// Each is one call. Members crash and start again (Crash, CrashLeader, Restart), lose
-// with the power what was not on the disk (LoseUnsynced), stop and go on as
-// processes do (Pause, Resume), and have clocks that run too fast or too slow
-// (SkewRate). The leadership goes where it is sent (TransferLeadership).
+// Each fault is one method call on the cluster:
 //
-// The network between members parts them (Isolate, Partition) or works in one
-// direction only (Cut), takes its time (Delay), and loses, repeats or holds up what
-// is sent (Drop, Duplicate, Reorder). Mend ends what was done to one link, Heal all
-// of it. Disks are slow, hang or fail (DelayDisk, HangDisk, FailDisk, MendDisk), or
-// are gone (LoseDisk).
+//   - Crashes: Crash, CrashLeader and Restart. LoseUnsynced drops unsynced writes, like a power failure.
+//   - Frozen processes: Pause and Resume.
+//   - Clock drift: SkewRate.
+//   - Leader changes: TransferLeadership.
+//   - Network partitions: Isolate, Partition, and Cut for one direction.
+//   - Unreliable links: Delay, Drop, Duplicate and Reorder. Mend repairs one link, and Heal all links.
+//   - Disks: DelayDisk, HangDisk, FailDisk, LoseDisk and MendDisk.
 //
-// What chance decides about them comes from the seed: a test that fails is told it,
-// and has the same faults again WithSeed.
+// Random faults depend on a seed, which a failing test prints. Pass it to WithSeed to repeat them.
 //
-// Add starts one member more; a Node removes and replaces them.
-// For a service with embed.Config.Join, Deploy makes instances that can be replaced.
-// Serve runs your service in them, and stops it first.
-// They can be parted and paused, too, and their disks can be slow or hang.
-// Deploy skips no idle time, so use it for minutes of virtual time, not for days.
+// Each client simulates a separate machine. You can disconnect it (Cut, Mend), drop its responses
+// (DropAnswers), make its clock drift (SkewRate), and freeze it like a process or a virtual machine
+// (Pause, Resume, Wake). Your service then sees what it would see in production:
+// client.ErrUnavailable, client.ErrOutcomeUnknown, and lost locks.
 //
-// Each client is a machine of its own, with a clock (SkewRate) and a line to the
-// cluster: it is cut off (Cut, Mend), its answers get lost (DropAnswers), it is
-// stopped as a process or a virtual machine is (Pause, Resume, Wake). What a service
-// sees of that is what it would see of a real network: client.ErrUnavailable,
-// client.ErrOutcomeUnknown, and holds that are lost.
+// If you wrap a client and call its Pause or SkewRate, the wrapper must embed the *Client, not an
+// interface. Otherwise holds do not use the machine's clock, so they can fail or outlast their
+// grants. A member's SkewRate has the same effect on a wrapper around its Node's client.
 //
-// A wrapper must embed the *Client, not an interface, if the test calls its Pause or
-// SkewRate. Otherwise holds miss the machine's clock: they can fail, or outlast their grants.
-// SkewRate of a member does the same to a wrapper around its Node's client.
+// A cluster with WithGRPC also serves remote clients, over in-memory connections. ClientConfig
+// returns the configuration for client.Dial, and Dial creates such a client on its own machine.
 //
-// A cluster made WithGRPC also serves remote clients, over connections in memory;
-// ClientConfig is what client.Dial needs, and Dial makes such a client on a machine
-// of its own.
+// # Membership changes and rollouts
 //
-// When the test ends, New's cleanup ends all faults and compares the lock tables
-// of all running members: a difference fails the test. So does a member that has
-// ended by itself, whenever that was, unless the test has broken or taken its disk,
-// or removed it. RequireReleased has it fail for a forgotten lock, too. What the
-// cluster's clients have seen is held against the rules of package history: by all of
-// them, unless the test has asked for a Node or for ClientConfig, whose clients may do
-// what nobody records, or has let clocks go wrong; then by those about tokens. Do not
-// use one ClientID for one lock through both a recorded and an unrecorded client: correct
-// tokens can then fail the test. What the members log is shown if the test fails.
+// Add starts another member. To remove or replace one, use the methods of a Node.
 //
-// # In a bubble
+// For a service with embed.Config.Join, Deploy starts instances that you can replace, partition and
+// freeze, and whose disks can be slow or hang. Serve runs your service in each instance, and stops
+// it before the member. Deploy does not skip idle time, so use it for minutes of virtual time, not days.
 //
-// Time passes only while every goroutine of the bubble waits for something in the
-// bubble. So code under test does there what it always does, but:
+// # Checks at the end of a test
 //
-//   - It waits for no real socket, pipe or process: time would stand still. The
-//     cluster's own connections are in memory.
-//   - What it uses is made in the bubble: no clients in package variables.
-//   - It holds no mutex while it waits for time to pass.
-//   - It ends its goroutines before the test's function returns: holds are
-//     released, contexts cancelled.
+// New registers a cleanup that ends all faults. It then fails the test if:
 //
-// Idle members skip their heartbeats in a bubble. Locks end and leaders change at the same
-// instants as with them. Members skip nothing while one of them has no leader, or during
-// Pause, SkewRate, Delay, Drop, Duplicate or Reorder: then a virtual minute costs 0.1 s.
+//   - the lock tables of the running members differ;
+//   - a member has stopped by itself, unless the test broke its disk or removed it;
+//   - a lock is still held, if you called RequireReleased;
+//   - the calls of the cluster's clients violate a rule of package history.
 //
-// A holder for an hour, in less than a second:
+// Only the rules about tokens apply if the test has skewed a clock, or has asked for a Node or
+// ClientConfig, whose clients are not recorded. Do not use the same ClientID and lock through both
+// a recorded and an unrecorded client, because correct tokens can then fail the check.
+// A failing test prints the members' logs.
+//
+// # Virtual time
+//
+// In a synctest bubble, time advances only while every goroutine is blocked on something inside the
+// bubble. So the code under test must follow these rules:
+//
+//   - Do not wait for a real socket, pipe or process. The cluster's own connections are in memory.
+//   - Create clients inside the bubble, not in package variables.
+//   - Do not hold a mutex while you wait for time to pass.
+//   - End all goroutines before the test function returns: release holds, and cancel contexts.
+//
+// Idle members skip their heartbeats in a bubble, which does not change when locks expire or leaders
+// change. They skip nothing while a member has no leader, or during Pause, SkewRate, Delay, Drop,
+// Duplicate or Reorder. A virtual minute then costs about 0.1 s.
+//
+// This test holds a lock for an hour, and takes less than a second:
 //
 //	synctest.Test(t, func(t *testing.T) { // this t, not the outer one
 //		c := testcluster.New(t, 3)
@@ -90,7 +90,7 @@
 // Call t.Run and t.Parallel outside the bubble. A test that hangs there usually waits for
 // a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints.
 //
-// The examples are tests of a crash, a cut and a deployment, to be copied.
+// The examples are tests of a crash, a network partition and a rollout, which you can copy.
 // [docs/guides/first-steps.md] has a test of an HTTP handler.
 //
 // [docs/guides/first-steps.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md

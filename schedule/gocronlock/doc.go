@@ -11,7 +11,7 @@
 // gocron's interfaces carry no due time, no result and no token. So:
 //
 //   - A run is lost if it fails, if its instance dies, or if the cluster is down at its time.
-//   - A job does not hear that its lock is lost. Then two runs can overlap.
+//   - A job is not notified when its lock is lost. Then two runs can overlap.
 //   - A job has no fencing token.
 //   - A tick can run twice: with a Locker if the clocks differ too much, and with an Elector
 //     when the leader changes.

@@ -13,7 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
-// startWithPolicy is the program that docs/guides/security.md links to.
+// startWithPolicy is the program that docs/guides/security.md shows.
 func startWithPolicy(ctx context.Context, cfg embed.Config, logger, audit *slog.Logger) (*embed.Member, error) {
 	files := embed.TLSFiles{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"}
 	cfg.PeerTLSFiles, cfg.PeerCheck, cfg.ClientTLSFiles = files, embed.PeerCheckName, files

@@ -79,6 +79,10 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s.playNetwork(t)
 	s.playJoin(t)
 	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
+	// These need only exist here. The tests of prommetrics check their values.
+	for _, name := range []string{"retries_total", "call_seconds", "call_seconds_max", "leader_redirects_total", "connections"} {
+		_, s.moved["raftlock_client_"+name] = s.labels["raftlock_client_"+name]
+	}
 
 	docs, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
@@ -93,9 +97,7 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 		}
 	}
 	for name := range undocumented {
-		if !strings.HasPrefix(name, "raftlock_client_") { // see the documentation of prommetrics
-			t.Errorf("%s is not documented", name)
-		}
+		t.Errorf("%s is not documented", name)
 	}
 	for _, series := range []string{
 		"snapshots_total:taken,success", "snapshots_total:sent,success", "snapshots_total:received,success",

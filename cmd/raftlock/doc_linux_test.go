@@ -244,7 +244,7 @@ var disasters = map[string]string{
 	"Most members are down": "crash n2 n3",
 	"One disk is lost":      "lose n3; ssh n3 systemctl start --no-block raftlock; wait $(cat n3.pid) && exit 1",
 	"Most disks are lost":   "lose n2 n3",
-	"The pause is too long": "lose n2 n3; crash n1; raftlock recover --data-dir n1; start n1; raftlock status --endpoints 10.0.0.1:7001 | grep 'grants nothing for another 74'\n" +
+	"End the recovery pause early": "lose n2 n3; crash n1; raftlock recover --data-dir n1; start n1; raftlock status --endpoints 10.0.0.1:7001 | grep 'grants nothing for another 74'\n" +
 		"until raftlock lock a --try -- true 2>&1 | grep '^raftlock: did not get lock \"a\": the cluster was recovered'; do sleep 0.05; done",
 	"An old member comes back":                   "crash n1 n3; lose n2; raftlock recover --data-dir n1 --pause 0; start n1 n2; ssh n3 systemctl start --no-block raftlock; wait $(cat n3.pid) && exit 1",
 	"All disks are lost":                         "", // its commands make a backup, and delete the disks
@@ -255,7 +255,7 @@ func TestLongFixedDisastersPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
 	sections := strings.Split(sectionOf(t, "../../docs/guides/fixed-members.md", "Disaster recovery"), "\n### ")[1:]
-	sections = append(sections, sectionOf(t, "../../docs/guides/disasters.md", "The pause is too long"))
+	sections = append(sections, sectionOf(t, "../../docs/guides/disasters.md", "End the recovery pause early"))
 	if len(sections) != len(disasters) {
 		t.Errorf("the page has %d disasters, the test %d", len(sections), len(disasters))
 	}

@@ -31,6 +31,7 @@ Exit codes:
   0    shut down by a signal other than SIGINT
   1    the cluster's policy denies the job
   64   a flag, an argument or EXPRESSION is invalid
+  69   the cluster was replaced by a new one; restart raftlock cron
   126  COMMAND cannot be executed
   127  COMMAND was not found
   130  shut down by SIGINT`,

@@ -80,7 +80,7 @@ func build(root, target string) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
-	content, err := documents(root, info)
+	content, err := documents(root, system, info)
 	if err != nil {
 		return nil, err
 	}
@@ -111,13 +111,21 @@ func compile(root, system, arch string) ([]byte, error) {
 }
 
 // documents are all that an archive has besides the program.
-func documents(root string, info *buildinfo.BuildInfo) ([]file, error) {
+func documents(root, system string, info *buildinfo.BuildInfo) ([]file, error) {
 	files, err := collect(root, "", "LICENSE", "*.md", "docs/*.md", "docs/*/*", "contrib/*", "pb/*.proto")
 	if err == nil {
 		files, err = addLinked(os.DirFS(root), files)
 	}
 	if err != nil {
 		return nil, err
+	}
+	for i, f := range files {
+		if f.name != "README.md" {
+			continue
+		}
+		if files[i].data, err = archiveReadme(f.data, system); err != nil {
+			return nil, err
+		}
 	}
 	for _, module := range info.Deps {
 		list := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", module.Path)

@@ -62,13 +62,9 @@ test-root: ## run the tests that need root (Linux; it uses sudo)
 stores: ## run docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
 	$(GO) -C $(SQLROW) test -vet=off -run TestPublishedRecipes . -servers
 
-.PHONY: slow
-slow: ## run the slow tests and whole matrices too, with few rounds
-	$(GO) test -vet=off -run . $$(scripts/packages.sh 'testsize\.(Slow|Quick)')
-
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)
-	scripts/long.sh 'testsize\.(Pick|Long|Slow|Quick)|RAFTLOCK_LONG' '$(RUN)'
+	scripts/long.sh 'testsize\.(Pick|Long)|RAFTLOCK_LONG' '$(RUN)'
 
 .PHONY: long-only
 long-only: ## run only the tests named TestLong
@@ -93,7 +89,7 @@ newest-grpc: ## test the servers, the clients and the limits on memory with the 
 
 .PHONY: short20
 short20: ## run the short tests of every package 20 times: finds flaky ones
-	$(GO) test -short -run . -count=20 ./...
+	$(GO) test -short -count=20 ./...
 
 .PHONY: lint
 lint: lint-fmt lint-vet lint-static lint-size lint-shell lint-workflows ## gofmt, go vet, staticcheck, gocognit, shellcheck, actionlint
@@ -244,7 +240,7 @@ soak: ## full rate for DURATION (20m): memory, goroutines, descriptors, disk; th
 .PHONY: cover
 cover: ## measure how much of the code, generated aside, the tests reach
 	@mkdir -p bin
-	$(GO) test -run . -coverpkg=./... -coverprofile=bin/cover.all ./...
+	$(GO) test -coverpkg=./... -coverprofile=bin/cover.all ./...
 	@grep -v '\.pb\.go:' bin/cover.all >bin/cover.out
 	$(GO) tool cover -func=bin/cover.out | tail -n 1
 

@@ -5,11 +5,9 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestMemoryForgetsTheEarliest(t *testing.T) {
-	testsize.Slow(t)
 	m := newRequestMemory()
 	id := func(i int) command.Caller { return command.Caller{Client: "client", Request: fmt.Sprint(i)} }
 	add := func(lock string, id command.Caller, end command.Time) { m.add(request{end: end, lock: lock, id: id}) }

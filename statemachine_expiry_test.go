@@ -232,7 +232,6 @@ func randomScript(seed uint64, n int) []byte {
 }
 
 func TestSameLogSameState(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for seed := range testsize.Pick[uint64](15, 60) {
 		replay(t, randomScript(seed, 6000))
@@ -252,7 +251,6 @@ func FuzzTable(f *testing.F) {
 // A lock that is taken and released all the time has one key in the heap and
 // one place among the freed, not one for each grant.
 func TestChurnLeavesNothingBehind(t *testing.T) {
-	testsize.Slow(t)
 	tab := newTable()
 	const names, rounds = 10, 20_000
 	for round := range rounds {
@@ -515,7 +513,6 @@ func TestEqualKeysOfAWaiterDoNotPileUp(t *testing.T) {
 
 // The first entry after an instant must correct all its keys. So a crowd must go before it.
 func TestOutdatedKeysOfOneInstantGoAheadOfTime(t *testing.T) {
-	testsize.Slow(t)
 	const locks, ttl = crowdKeys + 3*crowdLooks/2, 100 * twinSecond
 	tab := newTable()
 	take, renew := roomyEntry(0), roomyEntry(0)

@@ -14,7 +14,6 @@ import (
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -36,7 +35,6 @@ func roomyEntry(stamp command.Span, commands ...command.Command) command.Entry {
 
 // TestSharesAtTheEdges compares table and twin where a sweep stops at its cap.
 func TestSharesAtTheEdges(t *testing.T) {
-	testsize.Slow(t)
 	at, second := roomyEntry, twinSecond
 	for name, log := range map[string][]command.Entry{
 		"a read passes over overdue shares": {

@@ -481,7 +481,6 @@ func forLogs(t *testing.T, logs uint64, makeLog func(uint64) []command.Entry, ch
 }
 
 func TestTableAgreesWithTwin(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	seen := map[string]int{}
 	check := func(log []command.Entry) string { return disagreement(log, seen) }
@@ -665,7 +664,6 @@ func recordedDiff(was, is recorded) string {
 // TestHashTellsStatesApart: equal hashes come from equal states only. The logs
 // are variations of each other, so that states differ in little.
 func TestHashTellsStatesApart(t *testing.T) {
-	testsize.Slow(t)
 	states := map[uint64]string{}
 	check := func(log []command.Entry) string {
 		log = log[:min(len(log), 15)]
@@ -986,7 +984,6 @@ func givenBack(e *command.Entry, out *fsm.Outcome, v command.Lock) bool {
 
 // TestTableAtTheEdges compares table and twin where random logs seldom go.
 func TestTableAtTheEdges(t *testing.T) {
-	testsize.Slow(t)
 	limits := command.Bounds{LockWaiters: 100, Locks: 5000, Waiters: 5000}
 	at := func(stamp command.Time, commands ...command.Command) command.Entry {
 		return command.Entry{Stamp: stamp, Wall: int64(stamp), Bounds: limits, Commands: commands}
@@ -1096,7 +1093,6 @@ func churnLog(at func(command.Time, ...command.Command) command.Entry) []command
 // TestFreedLocksAreBounded fills the list of freed locks; the twin would take
 // minutes for it.
 func TestFreedLocksAreBounded(t *testing.T) {
-	testsize.Slow(t)
 	if testing.Short() {
 		t.Skip("a hundred thousand items")
 	}
@@ -1129,7 +1125,6 @@ func TestFreedLocksAreBounded(t *testing.T) {
 
 // TestRememberedRequestsAreBounded fills the memory of withdrawn requests.
 func TestRememberedRequestsAreBounded(t *testing.T) {
-	testsize.Slow(t)
 	if testing.Short() {
 		t.Skip("a hundred thousand items")
 	}

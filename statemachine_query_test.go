@@ -14,7 +14,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestMatch(t *testing.T) {
@@ -44,7 +43,6 @@ func TestMatch(t *testing.T) {
 
 // The matcher agrees with package regexp.
 func TestMatchAgrees(t *testing.T) {
-	testsize.Slow(t)
 	rng := rand.New(rand.NewPCG(7, 8))
 	pick := func(alphabet string, n int) string {
 		runes := []rune(alphabet)

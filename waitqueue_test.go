@@ -9,7 +9,6 @@ import (
 	"github.com/google/btree"
 
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -217,7 +216,6 @@ func TestQueueThatHasShrunkKeepsNoLongLine(t *testing.T) {
 // A waiter that joins or leaves moves the places of one part. With a million places in one
 // array, an entry of such calls took seconds.
 func TestLineOfAHugeQueueHasSmallParts(t *testing.T) {
-	testsize.Slow(t)
 	const n, mostMoved = 8000, 2048
 	q, random := newWaitQueue(), rand.New(rand.NewPCG(1, 2))
 	var order []queuePlace

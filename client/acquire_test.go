@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -45,7 +44,6 @@ func eachTestClient(t *testing.T, test func(t *testing.T, c *testcluster.Cluster
 }
 
 func TestWaitersOutlastAnOutageOfAllMembersInOrder(t *testing.T) {
-	testsize.Slow(t)
 	eachTestClient(t, func(t *testing.T, c *testcluster.Cluster, dial func() client.Client) {
 		held := must[*client.Held](t)(client.Hold(t.Context(), dial(), "a", client.WithTTL(time.Hour)))
 		order := make(chan int, 4)
@@ -153,7 +151,6 @@ func TestWaitsOutlastAGrantThatTheyNeverHeardOf(t *testing.T) {
 
 // The outage outlasts the retries of that renewal. It says nothing about the grant.
 func TestWithWaitOutlastsAnOutageAtItsGrant(t *testing.T) {
-	testsize.Slow(t)
 	const ttl = 2 * time.Second
 	serve(t, func(t *testing.T, s *served) {
 		err := client.Do(t.Context(), s.leaderlessAtTheGrant(time.Minute), "l", workFor(ttl), client.WithTTL(ttl), client.WithWait(5*time.Minute))
@@ -182,7 +179,6 @@ func TestWithWaitOutlastsAFailedRenewalOfItsGrant(t *testing.T) {
 
 // The outage pauses the TTL of the grant that was given up. The wait must not stand behind it.
 func TestWithWaitDoesNotWaitForItsOwnGrant(t *testing.T) {
-	testsize.Slow(t)
 	serve(t, func(t *testing.T, s *served) {
 		c := s.leaderlessAtTheGrant(time.Minute)
 		err := client.Do(t.Context(), c, "l", workFor(0), client.WithTTL(9*time.Second), client.WithWait(77*time.Second))

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -217,7 +216,6 @@ func TestTimeoutNamesTheHolder(t *testing.T) {
 
 // WithWait bounds the call, with a leader or without one.
 func TestWaitWithoutALeader(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.WithGRPC())
 		for name, cl := range map[string]client.RaftLockClient{"in process": c.ClientOn(0), "over the network": c.Dial(c.ClientConfig())} {
@@ -666,7 +664,6 @@ func TestMaxHoldFreesTheLocksOfHungWork(t *testing.T) {
 }
 
 func TestHoldsBehindAWrapperShareATimerAndCountLosses(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const holds, ttl = 100, 24 * time.Second
 		c := testcluster.New(t, 1, testcluster.WithGRPC())

@@ -15,7 +15,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -256,7 +255,6 @@ func TestCloseBeforeTheFirstRenewalLeavesNoGrant(t *testing.T) {
 
 // A member whose disk hangs cannot read the end of a grant after a wait. It passes a renewal on.
 func TestLongWaitForTheDefaultTTLAtAMemberThatCannotRead(t *testing.T) {
-	testsize.Slow(t)
 	for _, wait := range []time.Duration{90 * time.Minute, 5 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 3)
@@ -323,7 +321,6 @@ func hangsAtTheGrant(t *testing.T, c *testcluster.Cluster, wait time.Duration) (
 // A wait for the default TTL gets its grant at a member that cannot read. The renewal that
 // tells the end instead cannot always ask for what seems to be left.
 func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
-	testsize.Slow(t)
 	holds := func(t *testing.T, c *testcluster.Cluster, through client.RaftLockClient) {
 		h := newHandle(t, through, "a")
 		equal(t, "Acquire", h.Acquire(t.Context(), 0, true), nil)

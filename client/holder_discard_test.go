@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -39,7 +38,6 @@ func TestHandleDoesNotWaitForItsOwnGrant(t *testing.T) {
 
 // The TTL is paused during an outage. So the lost grant is still there when the cluster is back.
 func TestLeadDoesNotWaitForItsOwnGrant(t *testing.T) {
-	testsize.Slow(t)
 	serve(t, func(t *testing.T, s *served) {
 		const ttl, outage = time.Minute, 90 * time.Second
 		ctx, cancel := context.WithTimeout(t.Context(), outage+ttl/3)
@@ -60,7 +58,6 @@ func TestLeadDoesNotWaitForItsOwnGrant(t *testing.T) {
 
 // An outage begins while a set waits for its second lock. The first one is lost, and cannot be released.
 func TestLeadDoesNotWaitForAPartOfItsOwnSet(t *testing.T) {
-	testsize.Slow(t)
 	serve(t, func(t *testing.T, s *served) {
 		const ttl, outage = time.Minute, 90 * time.Second
 		acquired(t, s.Client(), "b", 3*time.Second)
@@ -74,7 +71,6 @@ func TestLeadDoesNotWaitForAPartOfItsOwnSet(t *testing.T) {
 
 // An outage begins before the first renewal of a new grant. That grant is given up, and cannot be released.
 func TestRepeatDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
-	testsize.Slow(t)
 	const outage = 90 * time.Second
 	ttl := client.WithTTL(15 * time.Second)
 	for _, isSet := range []bool{false, true} {
@@ -93,7 +89,6 @@ func TestRepeatDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
 
 // The same for a handle, whose caller repeats Acquire.
 func TestHandleDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
-	testsize.Slow(t)
 	serve(t, func(t *testing.T, s *served) {
 		const ttl, outage = 15 * time.Second, 90 * time.Second
 		handle := must[client.LockHandle](t)(client.NewLockHandle(s.leaderlessAtTheGrant(outage), "l", "me"))
@@ -360,7 +355,6 @@ func TestSlowReleaseBesideAMemberWithoutALeader(t *testing.T) {
 
 // The second release takes over when the first gives up. It does not get another day.
 func TestTwoFailedReleasesAreRepeatedForOneDay(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		m := newMachine(c.Client())
 		hold := must[*client.Held](t)(client.Hold(t.Context(), m, "a"))

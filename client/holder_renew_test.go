@@ -353,7 +353,6 @@ func releaseMany(t *testing.T, holds []*client.Held) {
 }
 
 func TestManyHoldsShareATimerAndMessages(t *testing.T) {
-	testsize.Slow(t)
 	n := testsize.Raced(200, testsize.Pick(2000, 10_000))
 	for name, pause := range map[string]time.Duration{"taken at once": 0, "taken over 10 s": 10 * time.Second / time.Duration(n/5)} {
 		t.Run(name, func(t *testing.T) {

@@ -347,7 +347,6 @@ func isClosed(c <-chan struct{}) bool {
 // Holders with clocks that run wrong are cut off at any time: each one's work ends
 // before the next holder is granted the lock. The long run has a thousand of them.
 func TestThousandLosses(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 		seeds := testsize.Pick(testsize.Raced[uint64](30, 100), 1000)
 		var all sync.WaitGroup
@@ -746,7 +745,6 @@ func TestReleaseInTheBackgroundEndsWithTheClient(t *testing.T) {
 // The outage that hid the answer of a renewal also fails the release of what it has won.
 // The handle repeats that release, for a day at most.
 func TestReleaseOfALateRenewalIsRepeated(t *testing.T) {
-	testsize.Slow(t)
 	for _, outage := range []time.Duration{20 * time.Second, 2 * time.Minute, 25 * time.Hour} {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
 			m := newMachine(c.Client())

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -218,7 +217,6 @@ func TestLeadEndsWithItsContextWhileItWaits(t *testing.T) {
 }
 
 func TestLeadWithoutACluster(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 1, testcluster.WithGRPC())
 		var log bytes.Buffer

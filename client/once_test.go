@@ -11,7 +11,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -537,7 +536,6 @@ func TestOnceMeetsAnotherRecordAfterARefusedRenewal(t *testing.T) {
 // An outage begins at the grant, and costs the lock before Once has looked at the record again.
 // Without a leader the TTL is paused, so Once must also release that grant.
 func TestOnceWithWaitOutlastsALossBeforeItsJob(t *testing.T) {
-	testsize.Slow(t)
 	for within, want := range map[time.Duration]error{50 * time.Second: nil, 40 * time.Second: client.ErrTimeout} {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 3)

@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -206,7 +205,6 @@ func TestSetIsGivenUpInTimeWithSlowDisks(t *testing.T) {
 
 // The cluster's own answer needs a write, which takes longer than the last quarter of these waits.
 func TestHeldLockIsNoOutageWithSlowDisks(t *testing.T) {
-	testsize.Slow(t)
 	const ms = time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3, testcluster.WithGRPC())

@@ -15,7 +15,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -163,7 +162,6 @@ func TestCancelledPlainWaitAfterALostAttemptIsUnknown(t *testing.T) {
 
 // WithWait makes several calls. The first got the lock, and the last met no leader.
 func TestWithWaitRemembersAnUnknownOutcome(t *testing.T) {
-	testsize.Slow(t)
 	serve(t, func(t *testing.T, s *served) {
 		cutOff := s.deafFollower()
 		_, err := client.Hold(t.Context(), s.Node(cutOff).Client(), "l", client.WithWait(time.Minute), client.WithTTL(time.Hour))

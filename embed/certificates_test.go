@@ -266,7 +266,6 @@ func TestPeerWithoutTheRightCertificate(t *testing.T) {
 // The certificates count for a running cluster as well: one that runs is joined
 // by nobody who has none.
 func TestRestartWithoutTheRightCertificate(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")

@@ -142,7 +142,6 @@ func TestJoinNeverEmptiesADamagedDirectory(t *testing.T) {
 
 // A program with stubs from raftlock.proto cannot know which instances vote.
 func TestInstanceWithoutAVoteForwardsWithTheCallersLimits(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s, text := newSite(t, names(3)...), secret.New()
 	s.adjust = func(cfg *embed.Config) {
@@ -250,7 +249,6 @@ func TestCopyOfAVotersDirectoryIsRefused(t *testing.T) {
 }
 
 func TestVoterThatGotASecretTooEarlyBlamesTLS(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newSite(t, names(3)...)
 	s.adjust = func(cfg *embed.Config) { cfg.TickInterval = 0 }
@@ -265,7 +263,6 @@ func TestVoterThatGotASecretTooEarlyBlamesTLS(t *testing.T) {
 }
 
 func TestRemoteClientOutlastsItsOnlyEndpoint(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s, text := newSite(t, names(3)...), secret.New()
 	s.adjust = joining(s, text)

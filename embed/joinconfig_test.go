@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestJoinRefusesBadSettings(t *testing.T) {
@@ -43,7 +42,6 @@ func TestFormerInstanceFormsNoClusterWithoutJoin(t *testing.T) {
 }
 
 func TestJoinNeedsACertificateForItsAddress(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s, ca := newSite(t, names(3)...), certtest.NewCA(t, "ca")
 	s.adjust = func(cfg *embed.Config) {

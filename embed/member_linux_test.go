@@ -160,7 +160,6 @@ func TestDamagedSnapshotIsPassedOver(t *testing.T) {
 // With both snapshots damaged there is nothing to start from. The member is
 // refused, with the file, the offset and what can be done, and nothing is changed.
 func TestTwoDamagedSnapshotsAreRefused(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	w := wearDir(t)
 	older, newest := w.snapshots[0], w.snapshots[1]
@@ -809,7 +808,6 @@ func onDisk(tb testing.TB, dir, suffix string) (bytes int64) {
 // What a cluster uses under load, of goroutines, descriptors, memory and disk, it
 // gives back: after more of the load it has no more in use than after the first.
 func TestResourcesComeBack(t *testing.T) { // not parallel: it counts what the process has
-	testsize.Slow(t)
 	const segment, logged = 64 << 10, 16 << 10
 	walstore.UseSegmentSize(segment)
 	t.Cleanup(func() { walstore.UseSegmentSize(testsize.Segment()) })

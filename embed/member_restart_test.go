@@ -14,7 +14,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // The same call serves first start and restart, and what was granted stands.
@@ -44,7 +43,6 @@ func TestRestart(t *testing.T) {
 }
 
 func TestRestartAtOtherAddresses(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -69,7 +67,6 @@ func TestRestartAtOtherAddresses(t *testing.T) {
 // A configuration that does not fit the data is refused with both sides named,
 // and nothing is changed by it.
 func TestRestartWithAnotherConfig(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newSite(t, names(3)...)
 	members := s.start(names(3)...)
@@ -107,7 +104,6 @@ func TestRestartWithAnotherConfig(t *testing.T) {
 // A member was replaced while it was down, and the list has changed, too. It must hear of
 // its removal, and not be sent to start members that run.
 func TestReplacedMemberWithTheUpdatedListIsToldOfItsRemoval(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newSite(t, names(3)...)
 	members := s.start(names(3)...)
@@ -213,7 +209,6 @@ func saysHowToReplace(t *testing.T, err error) {
 // Two of three are emptied: the third is no majority and knows better, and the
 // two must not make a second, empty cluster.
 func TestTwoEmptiedMembersAreRefused(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -363,7 +358,6 @@ func claim(m *embed.Member, req *client.AcquireRequest) <-chan granted {
 // A snapshot that turns out damaged when a peer needs it is taken anew, by a
 // leader that is otherwise idle.
 func TestDamagedSnapshotIsReplaced(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, damage := range map[string]func(file []byte) []byte{
 		"a flipped bit": func(file []byte) []byte { file[len(file)/2] ^= 1; return file },

@@ -278,7 +278,6 @@ func TestCloseHandsTheLeadershipOver(t *testing.T) {
 
 // Callers of the other members do not notice that the leader is closed.
 func TestCloseUnderLoad(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newSite(t, names(3)...)
 	members := s.start(names(3)...)
@@ -374,7 +373,6 @@ func TestCloseTwiceAndAtTheSameTime(t *testing.T) {
 
 // The last one has nobody to hand anything to.
 func TestCloseWhenTheOthersAreGone(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -729,7 +727,6 @@ func newWired(t *testing.T, adjust func(*embed.Config)) *wired {
 
 // Streams break all the time, and nobody loses a call by it.
 func TestCallsWhileStreamsBreak(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")

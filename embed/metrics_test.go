@@ -26,7 +26,6 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/group"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/prommetrics"
 	"github.com/raftlock/raftlock/schedule"
@@ -69,7 +68,6 @@ func (s *scrapes) scrape(t *testing.T, source string, collectors ...prometheus.C
 var documentedMetric = regexp.MustCompile("`((?:raftlock|grpc)_[a-z_]+)(?:\\{([a-z_,]+)\\})?`")
 
 func TestEveryDocumentedMetricMoves(t *testing.T) {
-	testsize.Slow(t)
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
 	synctest.Test(t, s.playFaults)
 	synctest.Test(t, s.playJob)

@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -30,7 +29,6 @@ func startedCalls(t *testing.T, m *embed.Member, method string) uint64 {
 }
 
 func TestModesBehaveAlike(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, mode := range []string{"InitialCluster", "Join"} {
 		t.Run(mode, func(t *testing.T) {

@@ -478,7 +478,6 @@ func TestOwnShareIsListedBehindManyHiddenOnes(t *testing.T) {
 }
 
 func TestPolicyChangesWhileCallsWait(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	g := newGuarded(t, 1, `{"ada": {"lock": ["*"]}, "bob": {"lock": ["*"]}, "probe": {}}`)
 	m := g.members["n1"]
@@ -652,7 +651,6 @@ func TestRetryAtALimitGetsTheRoomThatIsFreed(t *testing.T) {
 
 // The lock is free and the member has answered, so the error must name the limit.
 func TestHoldThatRetriesUntilItsDeadlineNamesTheLimit(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	g := newGuarded(t, 1, `{"ada": {"lock": ["*"], "limits": {"locks": 1}}}`)
 	ada := g.dial("ada", "n1")
@@ -710,7 +708,6 @@ func TestRefusalNamesBytesIfAnotherLimitHasTheSameValue(t *testing.T) {
 
 // The policy changes while no call of Watch is at the member.
 func TestWatchLearnsOfAPolicyChangeBetweenItsCalls(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	g := newGuarded(t, 1, `{"ada": {"look": ["a", "c*"]}}`)
 	acquire(t, g.members["n1"], "a", "web")

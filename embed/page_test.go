@@ -21,7 +21,6 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 const elsewhere, here = "192.0.2.1:4000", "127.0.0.1:4000"
@@ -139,7 +138,6 @@ func TestPageAndMetricsFollowTheRulesForClients(t *testing.T) {
 }
 
 func TestPageWarnsOfAnotherMembersCertificate(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	ca, site := certtest.NewCA(t, "ca"), newSite(t, "n1", "n2")
 	site.adjust = func(cfg *embed.Config) {
@@ -389,7 +387,6 @@ func TestNobodyPosesAsAnotherCaller(t *testing.T) {
 }
 
 func TestEachInstanceTellsItsHTTPCaller(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s, text := newSite(t, names(3)...), secret.New()
 	s.adjust = func(cfg *embed.Config) {

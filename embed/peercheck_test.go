@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // n2 has the certificate of n3, which is valid for the same host.
@@ -70,7 +69,6 @@ func TestLargeHelloIsCutOff(t *testing.T) {
 
 // The old machine of n3 comes back. Its certificate is not valid for the new host of n3.
 func TestRemovedMemberEndsAlsoIfItsNameHasMoved(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	ca, s := certtest.NewCA(t, "ca"), newSite(t, names(3)...)
 	s.adjust = func(cfg *embed.Config) { cfg.PeerTLSFiles = embed.TLSFiles(ca.Files(t, certtest.Leaf{Name: cfg.Name})) }
@@ -132,7 +130,6 @@ func TestStrangerLearnsNothingFromAMemberThatItHasEnded(t *testing.T) {
 // The host's TLS configuration resumes sessions, and its machines share their ticket keys. A
 // session of one member, resumed at another, would show the wrong certificate for ever.
 func TestMembersThatShareTicketKeysFormACluster(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	ca, s := certtest.NewCA(t, "ca"), newSite(t, names(3)...)
 	s.adjust = func(cfg *embed.Config) {

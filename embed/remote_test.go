@@ -16,7 +16,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // newService is a site whose instances share one configuration. Each start of a member
@@ -125,7 +124,6 @@ func TestMistypedNameOnAMembersDiskIsRefused(t *testing.T) {
 }
 
 func TestMistypedNameOnAnEmptyDiskIsShown(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newService(t, "n1", "n2", "n3")
 	members := s.start("n1", "n2", "n3")
@@ -146,7 +144,6 @@ func TestMistypedNameOnAnEmptyDiskIsShown(t *testing.T) {
 }
 
 func TestClientWithTheNameOfAMemberIsShown(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newService(t, "n1", "n2", "n3")
 	if err := s.start("n1", "n2", "n3")["n3"].Close(); err != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/metrics"
 
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
 )
 
@@ -74,7 +73,6 @@ func TestFullDiskMakesASnapshotDue(t *testing.T) {
 }
 
 func TestStatusAndMetricsTellOfABusyHost(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	m, err := Start(t.Context(), Config{Name: "n1", DataDir: t.TempDir(), Standalone: true})
 	if err != nil {

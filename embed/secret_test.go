@@ -136,7 +136,6 @@ func dialWithFiles(t *testing.T, m *embed.Member, text, name string, expires tim
 }
 
 func TestSecretServesOtherHostNames(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	_, m, text := startWithSecret(t, "locks.example, *.billing.example", "192.0.2.7")
 	server := httptest.NewUnstartedServer(m.APIHandler())
@@ -168,7 +167,6 @@ func TestBadCertificateHostsAreRefused(t *testing.T) {
 }
 
 func TestCallersCertificateIsNamedBeforeAndAfterItExpires(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s, m, text := startWithSecret(t)
 	end := time.Now().Add(time.Hour).Truncate(time.Second)

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -69,7 +68,6 @@ func (l *ledger) takeSteps() map[string]int {
 }
 
 func TestExploreSpread(t *testing.T) {
-	testsize.Slow(t)
 	balance, items := placements["balance"], sixty[:10]
 	for name, opts := range map[string][]Option{"balance": {balance}, "sticky": {sticky}, "mixed": {balance, sticky}} {
 		t.Run(name, func(t *testing.T) {

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var errBroken = errors.New("no database")
@@ -129,7 +127,6 @@ func TestFullMetadataLeavesRoomToAnnounceFailures(t *testing.T) {
 }
 
 func TestItemThatFailsEverywhereBacksOffAndDisturbsNoOther(t *testing.T) {
-	testsize.Slow(t)
 	eachPlacement(t, func(f *fixture, placement Option) {
 		var attempts atomic.Int64
 		var worksAt atomic.Value
@@ -158,7 +155,6 @@ func TestItemThatFailsEverywhereBacksOffAndDisturbsNoOther(t *testing.T) {
 }
 
 func TestGroupRecoversFromAnOutageOfItsDatabase(t *testing.T) {
-	testsize.Slow(t)
 	eachPlacement(t, func(f *fixture, placement Option) {
 		ids, back := []string{"a", "b", "c"}, time.Now().Add(time.Minute)
 		for _, id := range ids {

@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -25,7 +24,6 @@ func number(variable string, usual int) int {
 
 // A seed chooses the faults. The order of goroutines differs from run to run.
 func TestSimulation(t *testing.T) {
-	testsize.Slow(t)
 	for i := range number("RAFTLOCK_SIM_SEEDS", 2) {
 		seed := number("RAFTLOCK_SIM_FIRST", 1) + i
 		t.Run(fmt.Sprint("RAFTLOCK_SIM_FIRST=", seed), func(t *testing.T) {

@@ -16,7 +16,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/grouprecord"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -99,7 +98,6 @@ func TestItemThatHangsStaysAndHoldsUpNoOther(t *testing.T) {
 }
 
 func TestWorkThatEndsStartsAgainAfterAGrowingPause(t *testing.T) {
-	testsize.Slow(t)
 	for report, end := range map[string]func() error{
 		"no disk":      func() error { return errors.New("no disk") },
 		"has returned": func() error { return nil },
@@ -123,7 +121,6 @@ func TestWorkThatEndsStartsAgainAfterAGrowingPause(t *testing.T) {
 }
 
 func TestOutageMovesNothing(t *testing.T) {
-	testsize.Slow(t)
 	for _, outage := range []time.Duration{2 * time.Second, 12 * time.Second, time.Minute} {
 		inCluster(t, func(f *fixture) {
 			ids := []string{"a", "b", "c"}

@@ -123,7 +123,6 @@ func TestNewInstancesGetTheirShareAfterTheDelay(t *testing.T) {
 }
 
 func TestCrashLoopTakesNothing(t *testing.T) {
-	testsize.Slow(t)
 	inCluster(t, func(f *fixture) {
 		ids, c := []string{"a", "b", "c", "d"}, f.Client()
 		for _, id := range ids {

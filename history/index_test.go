@@ -36,7 +36,6 @@ func TestCorrectHistories(t *testing.T) {
 
 // A table that does one thing wrong is caught by the rule about it.
 func TestBrokenTables(t *testing.T) {
-	testsize.Slow(t)
 	testsize.OneGoroutine(t)
 	for f, rule := range map[fault]Rule{
 		grantsTwice: MutualExclusion, repeatsTokens: UniqueTokens, shrinksTokens: GrowingTokens, expiresEarly: NotEarly,

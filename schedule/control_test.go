@@ -9,7 +9,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/jobrecord"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestPauseSurvivesDeploymentsAndResumeCatchesUp(t *testing.T) {
@@ -34,7 +33,6 @@ func TestPauseSurvivesDeploymentsAndResumeCatchesUp(t *testing.T) {
 }
 
 func TestInstancesRenewTheControls(t *testing.T) {
-	testsize.Slow(t)
 	inCluster(t, func(f *fixture) {
 		f.start(f.Client(), "*/15 * * * *", nil)
 		sleepTo(time.Minute)

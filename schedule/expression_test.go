@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestDueTimes(t *testing.T) {
@@ -40,7 +38,6 @@ func TestDueTimes(t *testing.T) {
 }
 
 func TestNewestAgreesWithNext(t *testing.T) {
-	testsize.Slow(t)
 	for _, zone := range []string{"America/Havana", "Australia/Lord_Howe", "America/Santiago"} {
 		for _, text := range []string{"15 0,2 * * *", "20 * * 3,4,8,10 0", "@every 17h"} {
 			e := mustParse(t, text, zone)

@@ -54,7 +54,6 @@ func TestClosedClientEndsTheJob(t *testing.T) {
 }
 
 func TestJobOutlastsAnOutage(t *testing.T) {
-	testsize.Slow(t)
 	for which, want := range caughtUp {
 		inCluster(t, func(f *fixture) {
 			f.start(f.Client(), "@hourly", nil, WithCatchUp(which))
@@ -147,7 +146,6 @@ func TestShortRunWithSkewedClocks(t *testing.T) {
 }
 
 func TestOneDayOfFaults(t *testing.T) {
-	testsize.Slow(t)
 	inCluster(t, func(f *fixture) { f.withFaults(1) })
 }
 

@@ -11,12 +11,10 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/jobrecord"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 func TestNewJobWaitsForItsFirstDueTime(t *testing.T) {
-	testsize.Slow(t)
 	inCluster(t, func(f *fixture) {
 		f.RequireReleased()
 		sleepTo(90 * time.Minute)
@@ -48,7 +46,6 @@ func TestCatchUpAfterDowntime(t *testing.T) {
 }
 
 func TestCatchUpAfterALongRun(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for which, want := range caughtUp {
 		inCluster(t, func(f *fixture) {
@@ -92,7 +89,6 @@ func TestChangedExpressionRepeatsNoDueTime(t *testing.T) {
 }
 
 func TestDailyJobWhenSummerTimeBegins(t *testing.T) {
-	testsize.Slow(t)
 	inCluster(t, func(f *fixture) {
 		sleepTo(84 * day) // 25 March
 		f.start(f.Client(), "30 2 * * *", nil, WithLocation(mustParse(f.T, "@daily", "Europe/Berlin").location))
@@ -142,7 +138,6 @@ func TestFailingDueTimeIsGivenUp(t *testing.T) {
 }
 
 func TestRunThatKillsItsProcessBacksOff(t *testing.T) {
-	testsize.Slow(t)
 	for limit, want := range map[int]int{0: 15, 3: 3} {
 		inCluster(t, func(f *fixture) {
 			hour, cancel := context.WithTimeout(f.Context(), time.Hour)

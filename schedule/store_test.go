@@ -43,7 +43,6 @@ func (s spy) Release(ctx context.Context, req *client.ReleaseRequest) (*client.R
 
 // A run has eight writes: claim, release the old record, lock, start, release the claim, success, release the start, unlock.
 func TestCrashAtEachWrite(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const registration, success = 3, 6
 	for write := int32(1); write <= 8; write++ {
@@ -116,7 +115,6 @@ func TestLateWriterKeepsANewerRecord(t *testing.T) {
 var shortTTLs = testcluster.WithLimits(raftlock.Limits{MaxTTL: 10 * time.Minute})
 
 func TestRecordOfAnotherIdentityIsCopied(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	inCluster(t, func(f *fixture) {
 		for _, identity := range []string{"a", "b"} {
@@ -132,7 +130,6 @@ func TestRecordOfAnotherIdentityIsCopied(t *testing.T) {
 }
 
 func TestRecordIsRenewedDuringARun(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	inCluster(t, func(f *fixture) {
 		stop := f.start(f.Client(), "@hourly", lasting(day), WithLock(client.WithTTL(10*time.Minute)))
@@ -156,7 +153,6 @@ func catchesUpAfter(t *testing.T, expression string, due time.Duration) {
 }
 
 func TestMonthlyJob(t *testing.T) {
-	testsize.Slow(t)
 	catchesUpAfter(t, "@monthly", 31*day)
 }
 
@@ -169,7 +165,6 @@ func TestLongYearlyJob(t *testing.T) {
 }
 
 func TestAbandonedJobCountsAsNew(t *testing.T) {
-	testsize.Slow(t)
 	for absence, want := range map[time.Duration]string{30 * day: "00:00", 31 * day: ""} {
 		inCluster(t, func(f *fixture) {
 			stop := f.start(f.Client(), "@daily", nil)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -21,7 +20,6 @@ func (m olderMember) GetLocks(ctx context.Context, req *client.GetLocksRequest) 
 }
 
 func TestRequestIsHeardAfterAFault(t *testing.T) {
-	testsize.Slow(t)
 	for name, fault := range map[string]func(*fixture){
 		"none": func(*fixture) {}, "crash": func(f *fixture) { f.CrashLeader() },
 		"partition": func(f *fixture) { f.Isolate(f.Leader()) }, "freeze": func(f *fixture) { f.Pause(f.Leader()) },

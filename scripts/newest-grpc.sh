@@ -15,4 +15,4 @@ modfile=-modfile=$tmp/go.mod
 "$GO" mod tidy "$modfile"
 "$GO" list "$modfile" -m google.golang.org/grpc
 read -ra packages <<<"$(scripts/packages.sh '"google\.golang\.org/grpc' ./embed ./internal ./tests)"
-"$GO" test "$modfile" -vet=off -count=1 -run . "${packages[@]}"
+"$GO" test "$modfile" -vet=off -count=1 "${packages[@]}"

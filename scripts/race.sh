@@ -17,6 +17,6 @@ race=("$GO" test -race -short -vet=off -cpu 1 -timeout 20m)
 "$GO" build -race ./testcluster # both runs need it, so compile it once
 "${race[@]}" -run "${1:-.}" ./tests/integration &
 status=0
-"$GO" list ./... | grep -vE "/raftlock/raftlock(/($skipped))?\$" | xargs "${race[@]}" -run . || status=1
+"$GO" list ./... | grep -vE "/raftlock/raftlock(/($skipped))?\$" | xargs "${race[@]}" || status=1
 wait $! || status=1
 exit "$status"

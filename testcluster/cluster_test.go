@@ -12,7 +12,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/clustertest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -116,7 +115,6 @@ func BenchmarkNew(b *testing.B) {
 // A unit test links what a member and a client are, and of gRPC no more beside that
 // than WithGRPC serves with: no log on disk, no sockets, no loggers or metrics.
 func TestLinksNoMoreThanItNeeds(t *testing.T) {
-	testsize.Slow(t)
 	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
 		"github.com/raftlock/raftlock/access",
 		"github.com/raftlock/raftlock/internal/adapter/instance",  // for Deploy

@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/fence"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -93,7 +92,6 @@ func exploreDeposits(t *testing.T, deposit func(context.Context, client.Client, 
 
 // The guide's timeline must occur in a real one, except for its numbers and its files.
 func TestProgramsOfTheTestingGuide(t *testing.T) {
-	testsize.Slow(t)
 	skipUnderRace(t)
 	page, err := os.ReadFile("../docs/guides/testing.md")
 	if err != nil {

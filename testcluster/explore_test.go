@@ -74,7 +74,6 @@ func skipUnderRace(t *testing.T) {
 }
 
 func TestExploreFindsPlantedBugs(t *testing.T) {
-	testsize.Slow(t)
 	skipUnderRace(t)
 	for name := range plantedServices {
 		t.Run(name, func(t *testing.T) {
@@ -88,7 +87,6 @@ func TestExploreFindsPlantedBugs(t *testing.T) {
 }
 
 func TestExplorePassesCorrectedServices(t *testing.T) {
-	testsize.Slow(t)
 	for name, service := range plantedServices {
 		if testsize.Raced(name == "no_token" || name == "job_not_idempotent", true) {
 			t.Run(name, exploring(service.scenario(false), testcluster.WithSeeds(1, 1)))
@@ -205,9 +203,6 @@ var misuses = map[string]struct {
 func TestExploreReportsMisuse(t *testing.T) {
 	for name, misuse := range misuses {
 		t.Run(name, func(t *testing.T) {
-			if name == "mutex" {
-				testsize.Slow(t) // it takes real time
-			}
 			out, failed := exploreInChild(t, name, "default")
 			if !failed {
 				t.Error("the test passes")

@@ -52,7 +52,6 @@ func testPausedLeader(t *testing.T, c *testcluster.Cluster) {
 // A paused leader does nothing: another one is elected, calls at it wait, and when
 // it goes on it knows that time has passed.
 func TestPausedLeader(t *testing.T) {
-	testsize.Slow(t)
 	for _, size := range []int{3, 5}[:testsize.Raced(1, 2)] {
 		clustertest.Bubble(t, size, testPausedLeader)
 	}
@@ -76,7 +75,6 @@ func TestCrashWhilePaused(t *testing.T) {
 
 // A lock lasts by its leader's clock.
 func TestSkewedMembers(t *testing.T) {
-	testsize.Slow(t)
 	// Each TTL is so long that its skew shows.
 	for ppm, ttl := range map[float64]time.Duration{-500: 100 * time.Second, 100_000: 10 * time.Second} {
 		clustertest.Bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

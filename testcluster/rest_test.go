@@ -44,7 +44,6 @@ func TestIdleMembersSkipVirtualTime(t *testing.T) {
 }
 
 func TestRestChangesNoInstant(t *testing.T) {
-	testsize.Slow(t)
 	// With two processors, what is due at one instant happens in any order. That can cost a millisecond.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for idle := time.Second; idle < time.Second+clustertest.Election; idle += testsize.Raced(clustertest.Election, 13*time.Millisecond) {

@@ -52,7 +52,6 @@ func startPod(t *testing.T, ca *certtest.CA) (*os.Process, map[string]string) {
 }
 
 func TestOnlyAFrozenMemberFailsItsLivenessProbe(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	process, ports := startPod(t, certtest.NewCA(t, "ca"))
 	probe := func(kind string) int {
@@ -98,7 +97,6 @@ func TestManifestsAreRestricted(t *testing.T) {
 
 // One pod runs with the variables of the manifest, on local addresses.
 func TestJoinManifestWorksAsWritten(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	secretFile, _ := newSecretFile(t)
 	dir, https, manifest := t.TempDir(), testport.Reserve(t), inContrib(t, "kubernetes-join.yaml", `(?s)(.*)`)[0]

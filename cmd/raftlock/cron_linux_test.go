@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // cron runs the job "report" each second. Its command adds its due time to file, and then runs script.
@@ -33,7 +32,6 @@ func awaitRuns(t *testing.T, file string, n int) (dueTimes []string) {
 }
 
 func TestCronHandsItsRunOverAtASignal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f, file := newFleet(t, 1, nil), filepath.Join(t.TempDir(), "runs")
 	first := f.cron(file, "exec sleep 600", "--client-id", "web-1")
@@ -68,7 +66,6 @@ func TestCronDrains(t *testing.T) {
 }
 
 func TestCronGivesUp(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, flag := range []string{"--max-attempts=1", "--permanent-exit-code=3"} {
 		f := newFleet(t, 1, nil)
@@ -82,7 +79,6 @@ func TestCronGivesUp(t *testing.T) {
 }
 
 func TestCronGoesOnAfterAFailure(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, c := range []struct{ script, maxHold, want string }{
 		{"exit 3", "0", "exit status 3"},
@@ -99,7 +95,6 @@ func TestCronGoesOnAfterAFailure(t *testing.T) {
 }
 
 func TestCronRefusesBadInput(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for args, says := range map[string]string{
@@ -115,7 +110,6 @@ func TestCronRefusesBadInput(t *testing.T) {
 }
 
 func TestCronUnderAPolicy(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	m, err := embed.Start(t.Context(), embed.Config{
 		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0",

@@ -21,7 +21,6 @@ var crontab = regexp.MustCompile(`(?m)^0 2 \* \* \*  raftlock (once .* -- \./rep
 // The line for the crontab in docs/guides/recipes.md, on three machines at once, runs the report
 // once. No machine prints anything: cron would mail it.
 func TestCrontabRecipe(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/guides/recipes.md")
 	if err != nil {
@@ -368,7 +367,6 @@ func (k workdir) twice(line string) {
 }
 
 func TestShellRecipes(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	nightly, deploy, script := shellRecipes(t)
 	k := newWorkdir(t)

@@ -28,7 +28,6 @@ func TestLongGetNeedsNoListing(t *testing.T) {
 
 // What ls, get and release say about a lock with several holders.
 func TestLookingAtShares(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	locks := f.client()

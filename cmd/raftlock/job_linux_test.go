@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // prints waits until a command's output has a text.
@@ -53,7 +52,6 @@ func TestJobNextNeedsNoCluster(t *testing.T) {
 }
 
 func TestJobCommandsUnderAPolicy(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	var rights atomic.Pointer[access.Rights]
 	m, err := embed.Start(t.Context(), embed.Config{

@@ -79,7 +79,6 @@ func work(t *testing.T, dir, name string) []string {
 }
 
 func TestLockExitCodes(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	text := filepath.Join(t.TempDir(), "text")
@@ -142,7 +141,6 @@ func TestLockExitCodes(t *testing.T) {
 
 // A flag wins over the environment, also over the variable of the opposite flag.
 func TestTryWinsOverWaitInTheEnvironment(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	f.occupy("taken")
@@ -162,7 +160,6 @@ func TestTryWinsOverWaitInTheEnvironment(t *testing.T) {
 
 // A member takes connections and never answers. That is no lock held by another.
 func TestWaitAtASilentCluster(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -182,7 +179,6 @@ func TestWaitAtASilentCluster(t *testing.T) {
 
 // The command's environment names the grant, and the lock shows whose it is.
 func TestLockEnvironment(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	dir := t.TempDir()
@@ -335,7 +331,6 @@ func watchdogOf(t *testing.T, pid int) int {
 }
 
 func TestLockTakeover(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	rounds := testsize.Pick(4, 28)
@@ -405,7 +400,6 @@ func helpOfCode(code int) string {
 
 // The command has succeeded, and raftlock has seen that: only then does its child get SIGTERM.
 func TestHelpListsALossAfterTheCommandsEnd(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const script = `(trap '$RAFTLOCK release a --force; exit' TERM; : >ready; while :; do sleep 0.02; done) &
 until test -e ready; do sleep 0.02; done`
@@ -428,7 +422,6 @@ func TestWaitForAnUnreachableClusterPrintsNoCodes(t *testing.T) {
 
 // An outage is the usual reason for a failed release, and it pauses the TTL.
 func TestFailedReleaseTellsThatAnOutageDelaysTheEnd(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	way := newProxies(t, 1)
 	newFleet(t, 1, way)
@@ -445,7 +438,6 @@ func TestFailedReleaseTellsThatAnOutageDelaysTheEnd(t *testing.T) {
 
 // Standard error is a full pipe, as with 2>&1 | less. The warning about a failed release hangs.
 func TestSignalEndsAWarningThatNobodyReads(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	way := newProxies(t, 1)
 	newFleet(t, 1, way)
@@ -523,7 +515,6 @@ func TestLockCommandSet(t *testing.T) {
 
 // The lock is forced after its last renewal. Only the refused release shows that.
 func TestLockThatIsForcedAfterTheLastRenewal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for line, says := range map[string]string{"lock job": "was lost", "once job --every 1h": "counts as done"} {
@@ -545,7 +536,6 @@ func TestLockThatIsForcedAfterTheLastRenewal(t *testing.T) {
 // raftlock is stopped beyond the TTL. Meanwhile the lock is forced, and then the command finishes.
 // After the TTL, the refused release looks like an expiry. So raftlock must not report a success.
 func TestLockThatIsForcedDuringAStop(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const ttl = 3 * time.Second
 	f := newFleet(t, 1, nil)
@@ -571,7 +561,6 @@ func TestLockThatIsForcedDuringAStop(t *testing.T) {
 
 // A waiter is stopped, as by ^Z. Its grant comes, and expires. After fg, it must wait again.
 func TestGrantThatExpiresDuringAStop(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	f.occupy("a")
@@ -603,7 +592,6 @@ func TestGrantThatExpiresDuringAStop(t *testing.T) {
 
 // A wait that loses its permission has an unknown outcome, so its error is ErrUnavailable too.
 func TestWaiterThatLosesItsPermissionReportsNoOutage(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	changed := make(chan struct{})
 	m, err := embed.Start(t.Context(), embed.Config{

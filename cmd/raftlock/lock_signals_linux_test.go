@@ -47,7 +47,6 @@ func TestInterruptDuringTheWaitEndsTheScript(t *testing.T) {
 
 // A command that handles the signal decides whether the script goes on.
 func TestHandledInterruptKeepsItsExitCode(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c", "trap 'exit 130' INT; kill -INT $PPID; while :; do sleep 0.1; done")
 	if code := p.run(); code != exit.Interrupted {
@@ -94,7 +93,6 @@ func TestEarlySIGTERMIsNoInterrupt(t *testing.T) {
 
 // The command has ended, so it cannot decide what a ^C means.
 func TestInterruptDuringTheReleaseEndsTheScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	conn, err := grpc.NewClient(f.endpoints(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -146,7 +144,6 @@ func hasTakenItsSignals(pid int) bool {
 
 // The user must hear of the loss, and the script must end.
 func TestInterruptUnderAForcedLockEndsTheScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for _, line := range []string{"lock a --ttl 1h", "once a --every 1h --ttl 1h"} {
@@ -195,7 +192,6 @@ func TestPipeAsTLSFileIsNamed(t *testing.T) {
 
 // The command lies on a dead mount: FUSE without a server.
 func TestWaitEndsASearchThatHangs(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	dir := t.TempDir()
 	const mount = `exec 9<>/dev/fuse && mount -i -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0 dead "$0" && exec "$@"`
@@ -253,7 +249,6 @@ func TestLateSIGQUITGivesNoDump(t *testing.T) {
 
 // The command has ended, so it cannot decide what a ^C means. A process that it has left still runs.
 func TestInterruptWhileLeftoversAreEndedEndsTheScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	// A background job of sh ignores SIGINT. SIGUSR1 ends it.
@@ -276,7 +271,6 @@ func TestInterruptWhileLeftoversAreEndedEndsTheScript(t *testing.T) {
 
 // Signals end the wait for a lock, and go to the command once that runs.
 func TestLockSignals(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	dir := t.TempDir()
@@ -341,7 +335,6 @@ func TestSIGSTOPDuringTheForkOnOneProcessor(t *testing.T) {
 
 // Signals wait while the watchdog starts. Many others must not take the place of a SIGTERM.
 func TestOtherSignalsLeaveRoomForSIGTERM(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	signals := append(slices.Repeat([]unix.Signal{unix.SIGCONT}, 2*lockrun.SignalRoom), unix.SIGTERM)
 	if code := signalDuringStart(t, signals...); code != 143 {
@@ -351,7 +344,6 @@ func TestOtherSignalsLeaveRoomForSIGTERM(t *testing.T) {
 
 // The last of many signals that wait while the watchdog starts is passed on, too.
 func TestLockPassesOnManyWaitingSignals(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	signals := append(slices.Repeat([]unix.Signal{unix.SIGCONT}, 40), unix.SIGUSR1)
 	if code := signalDuringStart(t, signals...); code != 128+int(unix.SIGUSR1) {
@@ -370,7 +362,6 @@ func TestLockPassesOnSignalsInOrder(t *testing.T) {
 
 // A signal for the whole job can also reach a watchdog that does not ignore it yet. That is no failure.
 func TestSignalThatAlsoEndsTheStartingWatchdog(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for line, sig := range map[string]unix.Signal{
@@ -395,7 +386,6 @@ func TestSignalThatAlsoEndsTheStartingWatchdog(t *testing.T) {
 
 // systemd, for one, takes SIGRTMIN+3 as the order to halt.
 func TestLockPassesOnRealTimeSignals(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for _, sig := range []int{35, 64} {
@@ -443,7 +433,6 @@ func TestLockPassesOnAResize(t *testing.T) {
 // A command and its raftlock that both got SIGINT both die of it, as ^C in a
 // shell's script needs.
 func TestLockDiesOfInterrupt(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	dir := t.TempDir()
@@ -486,7 +475,6 @@ func TestLockIgnoredSignals(t *testing.T) {
 
 // In a container, raftlock may be process 1. The kernel then drops a signal that would end it.
 func TestInterruptOfTheFirstProcess(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	unshare := []string{"unshare", "--pid", "--fork", "--mount-proc"}
 	probe := exec.Command(unshare[0], append(unshare[1:], "true")...)
@@ -503,7 +491,6 @@ func TestInterruptOfTheFirstProcess(t *testing.T) {
 // A signal often comes twice: timeout sends it to its child, and to the group. The second one
 // must not cut off the withdrawal. A grant that is on its way would stay for its TTL.
 func TestSecondSignalDoesNotCutOffTheWithdrawal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -540,7 +527,6 @@ func (m *signallingMember) CancelWait(ctx context.Context, _ *pb.CancelWaitReque
 
 // The wait has failed, and the exit waits for the withdrawal. A ^C in that time must end a script.
 func TestInterruptDuringTheWithdrawalEndsTheScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

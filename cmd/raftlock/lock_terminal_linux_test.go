@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // terminal is a pseudo-terminal, and what is written on its screen.
@@ -195,7 +194,6 @@ func TestLockWithoutShell(t *testing.T) {
 // After ^Z, an inner raftlock stops its script first, and then itself. Without a shell, the
 // outer one continues the script at once. So the inner one may stop after that SIGCONT.
 func TestLockWithoutShellContinuesALateInnerLock(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	endsWithoutShell(t, `kill -TSTP $$; $RAFTLOCK lock b -- sh -c 'kill -STOP $PPID'; exit 5`)
 }
@@ -203,7 +201,6 @@ func TestLockWithoutShellContinuesALateInnerLock(t *testing.T) {
 // After ^Z, only a child of the command may stop: the command catches the signal, or waits in
 // vfork, as dash does. No event tells of that, and without a shell the lock would be kept for ever.
 func TestLockWithoutShellContinuesAStoppedChild(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, inner := range map[string]string{"alone": "", "nested": "$RAFTLOCK lock b --"} {
 		t.Run(name, func(t *testing.T) {
@@ -215,7 +212,6 @@ func TestLockWithoutShellContinuesAStoppedChild(t *testing.T) {
 
 // The same goes for a child that is an inner raftlock. It stops with SIGSTOP.
 func TestLockWithoutShellContinuesAStoppedInnerLock(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	endsWithoutShell(t, `trap : TSTP; $RAFTLOCK lock b -- sh -c 'kill -TSTP 0'; exit 5`)
 }
@@ -223,7 +219,6 @@ func TestLockWithoutShellContinuesAStoppedInnerLock(t *testing.T) {
 // If the command has the terminal, ^Z does not reach the script around raftlock. If only a child
 // stops, the shell sees nothing. The terminal would hang, and the lock be kept for ever.
 func TestLockInAScriptContinuesAStoppedChild(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, inner := range map[string]string{"alone": "", "nested": "$RAFTLOCK lock b --"} {
 		t.Run(name, func(t *testing.T) {
@@ -239,7 +234,6 @@ for i in 1 2 3; do `+inner+` sh -c "kill -TSTP 0"; done; exit 5'; echo code=$?`)
 
 // In a script, the command may need the terminal for the first time when it cleans up.
 func TestCleanupGetsTheTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, _ := atPrompt(t, `mkfifo ready; $RAFTLOCK lock a --kill-after 10m -- sh -c '
 (trap "stty sane </dev/tty; echo cleaned; exit" TERM; echo >ready; while :; do sleep 1; done) & read x <ready'
@@ -253,7 +247,6 @@ echo code=$?; read x; echo got=$x`)
 
 // A command that has taken the terminal without asking gets it back after ^Z and fg.
 func TestCommandThatHasNotAskedGetsTheTerminalBack(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	needsPerl(t)
 	term, dir := atPrompt(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = $SIG{TTIN} = "IGNORE";
@@ -353,7 +346,6 @@ func stoppedIn(t *testing.T, file string) (pid int) {
 
 // The whole job must stop: the fg of bash continues only a job that it has seen stop.
 func TestLockReadsInABackgroundScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `echo $$ >pid; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
 	term.types("sh script &\n")
@@ -364,14 +356,12 @@ func TestLockReadsInABackgroundScript(t *testing.T) {
 }
 
 func TestNestedLocksInAScriptGetTheTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	commandReads(t, `$RAFTLOCK lock a -- $RAFTLOCK lock b -- sh -c 'read x; echo got=$x'; echo code=$?`)
 }
 
 // The first process of a pipeline leads the job's group. It may end long before the others.
 func TestNestedLocksInAPipelineGetTheTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, _ := atPrompt(t, `while kill -0 $(cat first) 2>/dev/null; do sleep 0.02; done; read x </dev/tty; echo got=$x`)
 	term.types("sh -c 'echo $$ >first' | { cat; exec $RAFTLOCK lock a -- $RAFTLOCK lock b -- sh script; }\nword\n")
@@ -380,7 +370,6 @@ func TestNestedLocksInAPipelineGetTheTerminal(t *testing.T) {
 
 // The command has given the terminal to a job, and dies before it takes it back.
 func TestLockTakesTheTerminalBackFromAJob(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, _ := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'read x; set -m; sh -c "kill -KILL $$; exec sleep 60"; :'
 echo code=$?; read x; echo got=$x`)
@@ -393,7 +382,6 @@ echo code=$?; read x; echo got=$x`)
 // While a job starts in the background, the terminal has the settings of a line editor.
 // Those are not the ones to restore when the command dies in the foreground.
 func TestLockRestoresTheSettingsOfTheForeground(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `echo $$ >pid; $RAFTLOCK lock a -- sh -c 'read x; stty -isig; kill -KILL $$'
 echo settings: $(stty -a | grep -ow -e '-\?isig' -e '-\?echo') end`)
@@ -405,7 +393,6 @@ echo settings: $(stty -a | grep -ow -e '-\?isig' -e '-\?echo') end`)
 
 // A command that ignores SIGTTOU can take the terminal without asking. The script needs it back.
 func TestLockTakesTheTerminalBackThatItHasNotGiven(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	needsPerl(t)
 	scriptReadsAfter(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE"; tcsetpgrp(0, getpgrp) or die'`)
@@ -413,7 +400,6 @@ func TestLockTakesTheTerminalBackThatItHasNotGiven(t *testing.T) {
 
 // gdb gives the terminal to its program without asking. If that is ended, the script needs it back.
 func TestLockTakesTheTerminalBackFromAJobThatHasNotAsked(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	needsPerl(t)
 	scriptReadsAfter(t, `$RAFTLOCK lock a -- perl -MPOSIX -e '$SIG{TTOU} = "IGNORE";
@@ -422,28 +408,24 @@ $job = fork or sleep 600, exit; setpgid($job, $job) and tcsetpgrp(0, $job) or di
 
 // Somebody stops the command of a background script, and continues it, as cpulimit does.
 func TestLockGoesOnWithItsPausedCommand(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	pauseCommand(t, "STOP", "$RAFTLOCK lock a")
 }
 
 // The inner raftlock leads a process group, but its parent is no shell.
 func TestNestedLockGoesOnWithItsPausedCommand(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	pauseCommand(t, "STOP", "$RAFTLOCK lock a -- $RAFTLOCK lock b")
 }
 
 // Only the command gets the SIGTSTP, so only the command will get the SIGCONT.
 func TestLockGoesOnWithItsSuspendedCommand(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	pauseCommand(t, "TSTP", "$RAFTLOCK lock a")
 }
 
 // raftlock gets the ^Z of a script too. It stops, so that a forgotten job loses its lock.
 func TestLockStopsWithItsScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'echo $PPID >parent; echo runs; exec sleep 600'; :`)
 	term.types("sh script\n")
@@ -455,7 +437,6 @@ func TestLockStopsWithItsScript(t *testing.T) {
 
 // The inner raftlock answers the ^Z with SIGSTOP. The outer one must stop all the same.
 func TestNestedLocksStopWithTheirScript(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `$RAFTLOCK lock a -- sh -c 'echo $PPID >outer; exec $RAFTLOCK lock b -- sh -c "echo runs; exec sleep 600"'; :`)
 	term.types("sh script\n")
@@ -494,7 +475,6 @@ func TestChildOfTheCommandGetsTheTerminal(t *testing.T) {
 // su and runuser block SIGTTIN and SIGTTOU. When their child stops for the terminal, they stop
 // with SIGSTOP. That is no pause: they must get the terminal.
 func TestCommandThatBlocksTheSignalGetsTheTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if exec.Command("env", "--block-signal=TTIN", "true").Run() != nil {
 		t.Skip("env cannot block signals here")
@@ -516,7 +496,6 @@ func TestCommandThatBlocksTheSignalGetsTheTerminal(t *testing.T) {
 // nsenter and su answer the stop of their child with SIGSTOP. That may come after the SIGCONT
 // with which the command has got the terminal, and nobody would send another.
 func TestLateStopForTheTerminalIsContinued(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, script := range map[string]string{
 		"command": `read x; kill -STOP $$; exit 5`,
@@ -533,7 +512,6 @@ func TestLateStopForTheTerminalIsContinued(t *testing.T) {
 
 // The second command wants the terminal while the first has it. That must not stop the script.
 func TestLocksOfOneScriptTakeTurnsAtTheTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `mkfifo asked
 $RAFTLOCK lock a -- sh -c 'exec </dev/tty; read x; : >asked; read x; echo a=$x' &
@@ -549,7 +527,6 @@ $RAFTLOCK lock b -- sh -c ': <asked; echo $$ >pid; read x; echo b=$x'; wait; ech
 // The inner raftlock must not stop while its command waits for its turn: it would lose its lock.
 // A shell in its group hears the SIGCONT that would follow such a stop.
 func TestNestedLockWaitsForTheTerminalWithoutStopping(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `mkfifo asked
 $RAFTLOCK lock a -- sh -c 'exec </dev/tty; read x; : >asked; read x; echo a=$x' &
@@ -579,7 +556,6 @@ func TestInterruptAtTheTerminalEndsTheScript(t *testing.T) {
 // No shell can bring an orphaned job to the foreground. Its command stops again as soon as
 // it is continued, so raftlock must pause before it does that.
 func TestOrphanedLockPausesBeforeItsCommandReadsAgain(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, _ := atPrompt(t, `: <orphaned
 $RAFTLOCK lock a -- sh -c 'trap "exit 5" CONT; read x </dev/tty'; echo code=$?`)
@@ -594,7 +570,6 @@ $RAFTLOCK lock a -- sh -c 'trap "exit 5" CONT; read x </dev/tty'; echo code=$?`)
 // A child of the command waits for the terminal, and then the user logs out. It must be
 // continued, so that its read ends. Otherwise the lock would be kept for ever.
 func TestWaitForTheTerminalEndsWithTheTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `: <orphaned
 $RAFTLOCK lock a -- timeout 600 sh -c 'echo $$ >pid; read x </dev/tty'; : >ended`)
@@ -606,7 +581,6 @@ $RAFTLOCK lock a -- timeout 600 sh -c 'echo $$ >pid; read x </dev/tty'; : >ended
 
 // In $(...), bash ignores SIGTSTP, and does not notice a stop. Nobody would continue raftlock.
 func TestIgnoredStopStaysIgnored(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, _ := atPrompt(t, `trap '' TSTP; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x; read x; echo got=$x'; echo code=$?`)
 	term.types("sh script\nfirst\n")
@@ -620,7 +594,6 @@ func TestIgnoredStopStaysIgnored(t *testing.T) {
 
 // In $(...), bash ignores SIGTTIN. The command's read would fail instead of asking for the terminal.
 func TestCommandReadsThoughSIGTTINIsIgnored(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	commandReads(t, `trap '' TTIN TTOU; $RAFTLOCK lock a -- sh -c 'read x; echo got=$x'; echo code=$?`)
 }
@@ -649,7 +622,6 @@ func TestCommandReadsThoughTheTerminalCannotBeOpened(t *testing.T) {
 
 // A sandbox may hide /dev/tty behind /dev/null, which can be opened.
 func TestCommandReadsThoughDevTTYIsNoTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const hide = `unshare -m sh -c 'mount --bind /dev/null /dev/tty && exec "$@"' sh `
 	if err := exec.Command("sh", "-c", hide+"true").Run(); err != nil {
@@ -660,7 +632,6 @@ func TestCommandReadsThoughDevTTYIsNoTerminal(t *testing.T) {
 
 // In $(...), bash would not notice that raftlock stops with its command.
 func TestLockDoesNotStopIfSIGTSTPIsIgnored(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, _ := atPrompt(t, `trap '' TSTP; $RAFTLOCK lock a -- sh -c 'kill -STOP $$; :'; echo code=$?`)
 	term.types("sh script\n")
@@ -669,7 +640,6 @@ func TestLockDoesNotStopIfSIGTSTPIsIgnored(t *testing.T) {
 
 // A shell shows that its job has stopped, and can continue it.
 func TestBackgroundJobStopsWithItsPausedCommand(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `echo $PPID >parent; kill -STOP $$; echo went on`)
 	term.types("$RAFTLOCK lock a -- sh script &\n")
@@ -681,7 +651,6 @@ func TestBackgroundJobStopsWithItsPausedCommand(t *testing.T) {
 // raftlock wakes up with a signal and with the news that its command has stopped. It must
 // not stop for that news: nobody sends the signal again.
 func TestLockThatWasContinuedDoesNotStopAgain(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		stop unix.Signal
@@ -716,7 +685,6 @@ func TestLockThatWasContinuedDoesNotStopAgain(t *testing.T) {
 
 // Standard error is a full pipe, as with 2>&1 | less. The shell waits until raftlock has stopped.
 func TestLockStopsThoughItsLogIsFull(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `echo $PPID >parent; echo runs; exec sleep 600`)
 	log := filepath.Join(dir, "log")
@@ -742,7 +710,6 @@ func TestLockStopsThoughItsLogIsFull(t *testing.T) {
 // bash -ic leaves the terminal to a group that has ended. Nobody gives it back, and no key
 // reaches anybody. The command would wait for ever, and keep the lock.
 func TestCommandGetsATerminalThatNobodyHas(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	needsPerl(t)
 	for name, end := range map[string]string{"reaped": "wait", "not reaped": "<$ended>"} {
@@ -761,7 +728,6 @@ echo code=$?; read x; echo got=$x`)
 
 // su blocks SIGTSTP, and answers the stop of its child with SIGSTOP.
 func TestLockContinuesAStoppedChildThatBlocksTheSignal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	needsPerl(t)
 	endsWithoutShell(t, `trap : TSTP
@@ -771,7 +737,6 @@ perl -MPOSIX -e 'sigprocmask(SIG_BLOCK, POSIX::SigSet->new(SIGTSTP)); kill TSTP 
 // A command that waits for its turn at the terminal is stopped already, so no event tells of a ^Z.
 // Its raftlock must stop all the same, or the shell does not see the job stop.
 func TestLockThatWaitsForTheTerminalStopsWithItsJob(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, `mkfifo asked
 $RAFTLOCK lock a -- sh -c 'read x; : >asked; read x; echo a=$x >&2' |
@@ -798,7 +763,6 @@ while :; do :; done'; exit 7`)
 
 // The notice needs no colours. The shell of Emacs is such a terminal.
 func TestLockTellsHolderAtADumbTerminal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f, term := newFleet(t, 1, nil), newTerminal(t)
 	f.occupy("a")
@@ -811,7 +775,6 @@ func TestLockTellsHolderAtADumbTerminal(t *testing.T) {
 // After stty tostop, a write stops a background job. A stopped waiter would get the lock,
 // and keep it for its TTL without running the command.
 func TestNoticeDoesNotStopAWaiterInTheBackground(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	term, dir := atPrompt(t, "")
 	term.types("export TERM=vt100; stty tostop\n")
@@ -823,7 +786,6 @@ func TestNoticeDoesNotStopAWaiterInTheBackground(t *testing.T) {
 
 // The job is in the foreground when it asks who has the lock, and in the background at the answer.
 func TestLateNoticeDoesNotStopAWaiterInTheBackground(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f, way, term, dir := newFleet(t, 1, nil), newProxies(t, 1), newTerminal(t), t.TempDir()
 	term.runShell(f, dir)

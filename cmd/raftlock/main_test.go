@@ -162,7 +162,6 @@ var (
 // Where no cluster is, every command says so with a code of its own, and status
 // tells of each endpoint.
 func TestNoCluster(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := &session{t: t, endpoints: "127.0.0.1:1"}
 	for _, args := range [][]string{{"ls"}, {"get", "a"}, {"release", "a", "--force"}, {"status"}} {
@@ -232,7 +231,6 @@ func TestEnvironment(t *testing.T) {
 
 // U+202E makes a terminal show the rest of its line backwards. Names may contain it.
 func TestNamesDoNotReverseALine(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const name = "a\u202eb"
 	f := newFleet(t, 1, nil)

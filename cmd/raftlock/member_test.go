@@ -24,7 +24,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -139,7 +138,6 @@ func partsOf(s *session) string {
 // A member of three loses its data directory: it says what to do, and that helps.
 // The repaired cluster then bears the loss of another one.
 func TestReplaceMember(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -262,7 +260,6 @@ func (cutOff) Remove(ctx context.Context, _ *pb.RemoveMemberRequest) (*pb.Remove
 
 // The member that is to go often hangs, or is cut off. It may be the first endpoint.
 func TestChangeLeavesAnEndpointThatDoesNotAnswer(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	hangs, err := net.Listen("tcp", "127.0.0.1:0") // it accepts nobody
 	if err != nil {
@@ -287,7 +284,6 @@ func failing(t *testing.T, code codes.Code, text string) string {
 }
 
 func TestFailedListTellsOfNoChange(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, code := range []codes.Code{codes.PermissionDenied, codes.ResourceExhausted, codes.DeadlineExceeded, codes.Unavailable} {
 		s := &session{t: t, endpoints: failing(t, codes.Unavailable, "EOF") + "," + failing(t, code, "not now")}
@@ -335,7 +331,6 @@ func TestTimeoutSaysThatTheClusterCannotServe(t *testing.T) {
 
 // With "calls_per_second": 1, the read that tests an endpoint leaves no room for the change.
 func TestChangeOutlastsTheLimitThatItsOwnReadHasUsed(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	limited := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &frugal{}) })
 	s := &session{t: t, endpoints: limited + ",127.0.0.1:1"}
@@ -634,7 +629,6 @@ func TestMemberFollowsHTTPSProxy(t *testing.T) {
 }
 
 func TestErrorsNameTheProxyVariable(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	endpoint := strings.Replace(failing(t, codes.OK, ""), "127.0.0.1", "0.0.0.0", 1) // as above
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))

@@ -16,7 +16,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // ends runs a command line, and checks its exit code and what it says on standard error.
@@ -97,7 +96,6 @@ func TestOnceCommand(t *testing.T) {
 }
 
 func TestOnceCommandThatIsToldToEnd(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGHUP} {
@@ -126,7 +124,6 @@ func TestOnceCommandThatIsToldToEnd(t *testing.T) {
 
 // The table has room for the job's lock, and none for the record.
 func TestOnceCommandThatCannotRecord(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	m, err := embed.Start(t.Context(), embed.Config{
 		Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenClient: "127.0.0.1:0", Limits: raftlock.Limits{Locks: 1},
@@ -141,7 +138,6 @@ func TestOnceCommandThatCannotRecord(t *testing.T) {
 
 // The cluster is gone when the command succeeds. Without a signal, once would try for the whole TTL.
 func TestSignalEndsTheAttemptsToRecord(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f, dir := newFleet(t, 1, newProxies(t, 1)), t.TempDir()
 	script := "touch " + dir + "/ready; until test -e " + dir + "/go; do sleep 0.02; done"
@@ -161,7 +157,6 @@ func TestSignalEndsTheAttemptsToRecord(t *testing.T) {
 
 // The command may have failed because another had the lock. As in lock, the loss is reported first.
 func TestOnceThatFailsUnderAForcedLock(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	dir := t.TempDir()

@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestRestoreWarnsOfWhatItAssumes(t *testing.T) {
@@ -39,7 +38,6 @@ func TestRestoreWarnsOfWhatItAssumes(t *testing.T) {
 }
 
 func TestTokensGrowOnTheAdvisedWayOutOfJoin(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	addr, joinDir, backup := testport.Reserve(t), t.TempDir(), filepath.Join(t.TempDir(), "backup")
 	open := func(cfg embed.Config) *embed.Member {

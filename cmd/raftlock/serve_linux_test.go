@@ -21,7 +21,6 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestServeNotifiesSystemdWhenItServes(t *testing.T) {
@@ -67,7 +66,6 @@ func TestDeploymentsSetVariablesThatExist(t *testing.T) {
 // Clients that connect and say nothing cannot use up the files that a member may
 // open: it needs some for its log and for the other members.
 func TestServeKeepsFilesForItself(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	c := newCrew(t, 1)
 	c.start("n1")
@@ -116,7 +114,6 @@ func TestServeKeepsFilesForItself(t *testing.T) {
 // With TLS, connections that say nothing do not keep a new client out. That holds for a
 // flood at the health port, too: it takes the same files.
 func TestServeMakesRoomForNewClients(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	files := certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})
 	for _, port := range []string{"client", "health"} {
@@ -152,7 +149,6 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 // The client port cannot close the connections of the health port, so those get only a part of
 // the files. That holds for strangers with many addresses, too.
 func TestStrangersAtTheHealthPortLeaveFilesForClients(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	health := testport.Reserve(t)
 	c := newCrew(t, 1, "--listen-health", health)
@@ -183,14 +179,12 @@ func TestStrangersAtTheHealthPortLeaveFilesForClients(t *testing.T) {
 
 // Strangers at the peer port cannot take the file that the log needs next.
 func TestServeKeepsFilesFromStrangersAtThePeerPort(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	floodPeerPort(t, newCrew(t, 1), 64)
 }
 
 // Neither can they if the host of the member has most files open itself.
 func TestStrangersAtThePeerPortLeaveABusyHostItsLastFiles(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, host := range map[string]struct {
 		limit uint64
@@ -308,7 +302,6 @@ func servesWith(t *testing.T, out, log io.Writer) *crew {
 }
 
 func TestServeWhoseLogIsNotRead(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	pipe := fullPipe(t)
 	servesWith(t, pipe, pipe).stop("n1")
@@ -329,7 +322,6 @@ func TestServeWithAFullOutput(t *testing.T) {
 
 // A member that fails must exit, so that it is restarted, also if it cannot say why.
 func TestServeExitsThoughItsLogIsNotRead(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	p := newProgram(t, "", []string{"serve", "--name", "n1", "--standalone", "--data-dir", filepath.Join(os.DevNull, "d")})
 	p.Stderr = fullPipe(t)

@@ -22,7 +22,6 @@ import (
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // crew is a cluster of processes of raftlock serve.
@@ -126,7 +125,6 @@ func (c *crew) dial() client.Client {
 // Members of processes are restarted gracefully, each in its turn, while callers
 // stand in a queue: nobody fails, and nobody loses the place.
 func TestServeRestartsUnderWaiters(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	c := newCrew(t, 3)
 	for name := range c.clients {
@@ -239,7 +237,6 @@ func TestServeIgnoresHangUp(t *testing.T) {
 }
 
 func TestServeRefuses(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	own, taken := newPapers(t, "locks.example"), newFleet(t, 1, nil)
 	minimal := []string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "d"), "--standalone"}

@@ -16,7 +16,6 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -29,7 +28,6 @@ func awaitClusterStatus(t *testing.T, code int, words string, args ...string) {
 }
 
 func TestClusterStatusFromAnyOneInstance(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	file, text := newSecretFile(t)
 	with, first, other := "--secret-file="+file, testport.Reserve(t), testport.Reserve(t)
@@ -86,7 +84,6 @@ func (s statusServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetS
 }
 
 func TestClusterStatusAsksTheLeaderOfAnOlderNonMember(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for leader, want := range map[string]struct {
@@ -109,7 +106,6 @@ func TestClusterStatusAsksTheLeaderOfAnOlderNonMember(t *testing.T) {
 
 // The name has two addresses. One is frozen, and the certificate has the name alone.
 func TestClusterStatusAsksEachAddressOfAName(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	papers := newPapers(t, "peers.invalid")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -111,7 +111,6 @@ func (s *service) await(more, maxRepeats int) {
 
 // The fourth instance has no vote.
 func TestFourInstances(t *testing.T) {
-	testsize.Slow(t)
 	s := newService(t, 2*time.Second)
 	s.members += "," + testport.Reserve(t)
 	s.start("n4")

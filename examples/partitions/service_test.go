@@ -107,6 +107,5 @@ func TestRolloutFailsNoRequest(t *testing.T) {
 }
 
 func TestServiceRecoversFromFaults(t *testing.T) {
-	testsize.Slow(t)
 	explore(t, true)
 }

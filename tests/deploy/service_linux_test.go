@@ -16,7 +16,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // startThree starts the example service three times, with Join and a secret. logs ends when all have exited.
@@ -68,7 +67,6 @@ func post(ctx context.Context, address, customer string) error {
 
 // Three instances bill one customer in turn. A request that runs during the shutdown is finished.
 func TestThreeInstancesOfTheExampleService(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the build counts, too
 	defer cancel()

@@ -42,7 +42,6 @@ func pass(atMost time.Duration, d *rand.Rand) {
 // Members are killed while they make themselves a cluster, and come back. In the
 // end they are one cluster.
 func TestKillWhileForming(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -130,7 +129,6 @@ func TestLongKillAtEachStepOfForming(t *testing.T) {
 // The disk of one member fails: the member ends and says so, its process lives
 // on, and the others do not mind.
 func TestFailingDisk(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -178,7 +176,6 @@ func TestFailingDisk(t *testing.T) {
 // meanwhile, also callers at the member itself; when the disk answers, the member
 // goes on as if it had been slow. testcluster tests how soon.
 func TestHangingDisk(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")

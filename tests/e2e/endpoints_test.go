@@ -12,7 +12,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // silent is a port that takes connections and says nothing.
@@ -43,7 +42,6 @@ func silent(t *testing.T) string {
 // A client is told of followers only, or of addresses beside a good one that are
 // not of its cluster. It works; without a good one it says what is wrong.
 func TestEndpoints(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f, other := serving(t, 3), serving(t, 1)
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -35,7 +35,6 @@ func (r *resource) write(token int64) bool {
 // at its first look that the lock is lost, and nothing that it still does with it
 // succeeds.
 func TestStoppedHolderIsTold(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())

@@ -22,7 +22,6 @@ var (
 // they take snapshots all the time and send them to each other. What was
 // acknowledged stands, and tokens never fall.
 func TestKillAll(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	d := dice(t)
 	f := newFleet(t, "n1", "n2", "n3")

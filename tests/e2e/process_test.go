@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // three starts three members that serve.
@@ -129,7 +128,6 @@ func TestKillTheLeader(t *testing.T) {
 
 // With the others killed there is nobody to hand over to, and nobody to say so.
 func TestCloseWhenTheOthersWereKilled(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -151,7 +149,6 @@ func TestCloseWhenTheOthersWereKilled(t *testing.T) {
 }
 
 func TestRefusedRestarts(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")

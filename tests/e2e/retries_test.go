@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // outcome is how an acquire came out.
@@ -54,7 +53,6 @@ func connect(t *testing.T, c client.Client) {
 // Answers are lost, then the connections break: the repeats find what the first
 // attempts have done.
 func TestLostAnswers(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	sees := dial(t, f.endpoints())
@@ -129,7 +127,6 @@ func TestLostAnswers(t *testing.T) {
 
 // The leader is killed when it has granted and not answered.
 func TestLeaderDiesBeforeItsAnswer(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	sees := dial(t, f.endpoints())
@@ -151,7 +148,6 @@ func TestLeaderDiesBeforeItsAnswer(t *testing.T) {
 
 // The same request comes to all members at once: that is one grant.
 func TestTheSameRequestEverywhere(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	for round := range 20 {
@@ -175,7 +171,6 @@ func TestTheSameRequestEverywhere(t *testing.T) {
 // A wait is cancelled, and an attempt of it arrives late, at each member: nobody
 // gets the lock for it.
 func TestLateAttemptOfACancelledCall(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())
@@ -204,7 +199,6 @@ func TestLateAttemptOfACancelledCall(t *testing.T) {
 // A program never hears that it was granted the lock, and is gone for good: that
 // grant lasts for its TTL.
 func TestGrantThatNobodyHeardOf(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	sees := dial(t, f.endpoints())

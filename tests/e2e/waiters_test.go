@@ -12,7 +12,6 @@ import (
 // A program is killed while five hundred of its calls wait. A moment later
 // nobody waits for it, and who stood behind it has the locks.
 func TestKilledProgramLeavesNoWaiters(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())
@@ -83,7 +82,6 @@ func TestKilledProgramLeavesNoWaiters(t *testing.T) {
 // Members are restarted one after the other under many waiters, while
 // their turns come: each gets the lock in the order in which they asked.
 func TestRestartsUnderWaiters(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	f := serving(t, 3)
 	c := dial(t, f.endpoints())

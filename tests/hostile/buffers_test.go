@@ -16,7 +16,6 @@ import (
 
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -91,7 +90,6 @@ func TestBufferPoolOfTheHostIsUsed(t *testing.T) {
 
 // gRPC keeps about 60 bytes for each frame, until it has 1 000 to merge.
 func TestTinyFramesAfterARequestAreCounted(t *testing.T) {
-	testsize.Slow(t)
 	attackWithoutReading(t, func(a *attacker) {
 		a.failedCall()
 		a.send(make([]byte, 1000), 1)
@@ -100,7 +98,6 @@ func TestTinyFramesAfterARequestAreCounted(t *testing.T) {
 
 // gRPC's error repeats the name of an unknown service. Each of these bytes becomes nine.
 func TestEscapesInErrorsAreCounted(t *testing.T) {
-	testsize.Slow(t)
 	attackWithoutReading(t, func(a *attacker) { a.call("/" + strings.Repeat("\xff", 15_000) + "/Method") })
 }
 

@@ -24,13 +24,11 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // Each attack goes on until its connection is closed. That must happen before it has taken much memory.
 func TestHostileClients(t *testing.T) {
-	testsize.Slow(t)
 	large := message(0, make([]byte, 1<<20))
 	var zipped bytes.Buffer
 	zip := gzip.NewWriter(&zipped)
@@ -135,7 +133,6 @@ func TestFurtherRequestsOfAUnaryCallAreCounted(t *testing.T) {
 
 // What has been answered costs nothing: a client can send many times the budget.
 func TestHonestClientKeepsItsConnection(t *testing.T) {
-	testsize.Slow(t)
 	m := openMember(t, nil)
 	metadata := map[string]string{}
 	for i := range 32 {
@@ -217,7 +214,6 @@ func TestConnectionWhoseGreetingFailsIsNotKept(t *testing.T) {
 // Each cancelled acquire brings a withdrawal. When these take too much memory, the member
 // closes their connection. That must not be the connection of the renewals.
 func TestRenewalIsNotCutOffWithWithdrawals(t *testing.T) {
-	testsize.Slow(t)
 	renewing := make(chan struct{})
 	beginRenewal := sync.OnceFunc(func() { close(renewing) })
 	slow, hurry := context.WithCancel(t.Context())

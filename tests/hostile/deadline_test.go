@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/tap"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // slowContext is the context of a call. It stops gRPC's reader after that has started the timer of
@@ -40,7 +39,6 @@ func (s *slowContext) Err() error {
 
 // Nothing counts a call that was reset. So gRPC must not keep it.
 func TestCallThatTimesOutAtOnceIsNotKept(t *testing.T) {
-	testsize.Slow(t)
 	goOn, calls := make(chan struct{}), make(chan weak.Pointer[slowContext], 1)
 	stall := grpc.InTapHandle(func(ctx context.Context, info *tap.Info) (context.Context, error) {
 		if info.FullMethodName != acquire {

@@ -16,7 +16,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -132,7 +131,6 @@ func TestUnreadRepliesOfAStreamAreCounted(t *testing.T) {
 
 // Only one call is under way at a time. Requests that were answered long ago must cost nothing.
 func TestIdleStreamsKeepTheirConnections(t *testing.T) {
-	testsize.Slow(t)
 	m := openMember(t, nil)
 	name := strings.Repeat("l", 250)
 	if _, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: name, ClientID: "holder", TTL: time.Hour}); err != nil {
@@ -155,7 +153,6 @@ func TestIdleStreamsKeepTheirConnections(t *testing.T) {
 
 // gRPC takes 64 KiB of replies from each stream, also if the client gives it no window.
 func TestRepliesThatGRPCKeepsAreCounted(t *testing.T) {
-	testsize.Slow(t)
 	m := openMember(t, nil)
 	lock := holdWithMetadata(t, m)
 	before := inUse()

@@ -21,7 +21,6 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // withJunk adds a certificate of 20 kB to a chain. Parsed, it takes 1.5 MB.
@@ -83,7 +82,6 @@ func TestJunkInAChainIsCounted(t *testing.T) {
 
 // TLS keeps more of a handshake than its certificates.
 func TestJunkBesideAChainIsCounted(t *testing.T) {
-	testsize.Slow(t)
 	ca := certtest.NewCA(t, "CA")
 	for name, test := range map[string]struct {
 		add     func(*tls.Config)

@@ -133,7 +133,6 @@ func TestNameComesBackAtItsFirstAddress(t *testing.T) {
 // A member has moved and was replaced. One that missed the replacement first hears of it from
 // a peer that still has the old address. It must not keep that address when all know the new one.
 func TestOutdatedAddressFromPeerDoesNotStay(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const away, outdated, moved = 1, 3, 4
 		reconfigure := func(i int) {
@@ -176,7 +175,6 @@ func TestOutdatedAddressFromPeerDoesNotStay(t *testing.T) {
 
 // A member that was not ready meanwhile has read its configuration before the change, too.
 func TestNameComesBackElsewhereWhileAMemberStarts(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		c.TransferLeadership(0)
 		c.Crash(1)
@@ -206,7 +204,6 @@ func addElsewhereDuringStart(t *testing.T, c *testcluster.Cluster, slow, i int) 
 
 // No other peer greets the slow member again. So only the new member tells it the address.
 func TestNameComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
-	testsize.Slow(t)
 	for range testsize.Pick(1, 100) { // with several processors, its first hello may race with its start
 		certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 			c.TransferLeadership(0)
@@ -217,7 +214,6 @@ func TestNameComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
 
 // The place was empty when the slow member stopped.
 func TestEmptyPlaceComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
-	testsize.Slow(t)
 	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		c.TransferLeadership(0)
 		c.LoseDisk(2)
@@ -229,7 +225,6 @@ func TestEmptyPlaceComesBackElsewhereWhileAMemberCatchesUp(t *testing.T) {
 
 // A name was added again and has moved since. A member that missed both has the right address.
 func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		c.TransferLeadership(0)
 		c.Crash(1)
@@ -252,7 +247,6 @@ func TestNameComesBackAndMovesWhileAMemberIsDown(t *testing.T) {
 // A member was replaced and has moved. One that missed both starts with the right address.
 // A peer with the old one is the first and the last to talk to it.
 func TestOutdatedPeerDoesNotOverruleTheConfiguration(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const away, moved, outdated = 1, 2, 4
@@ -358,7 +352,6 @@ func TestNewcomerDoesNotHideThePlaceOfAMovedMember(t *testing.T) {
 // A moved member was replaced, and leads. One that has the right address was cut off meanwhile.
 // A peer with the old address talks to it last.
 func TestOutdatedPeerDoesNotMisleadAMemberThatWasCutOff(t *testing.T) {
-	testsize.Slow(t)
 	certifiedOrNot(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const away, moved, outdated = 1, 2, 4
 		c.Crash(moved)

@@ -22,7 +22,6 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -106,7 +105,6 @@ func TestBurstWaitsInItsOwnProcess(t *testing.T) {
 }
 
 func TestWaitsInAQueueTakeNoPlace(t *testing.T) {
-	testsize.Slow(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		const waiters = gatePlaces + 50
 		hold(t, cl, "held", "holder")
@@ -156,7 +154,6 @@ func forwarder(t *testing.T, c *testcluster.Cluster) client.Client {
 }
 
 func TestForwardedWaitsTakeNoPlace(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		cl := forwarder(t, c)
 		hold(t, cl, "held", "holder")
@@ -209,7 +206,6 @@ func TestLeaderShedsTheCallsOfManySmallClients(t *testing.T) {
 
 // A claim has only seconds. It must not wait behind new calls.
 func TestRepeatNeedsNoPlace(t *testing.T) {
-	testsize.Slow(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		const fsync = 90 * time.Millisecond
 		hold(t, cl, "first", "me")
@@ -291,7 +287,6 @@ func TestOverloadedClientReadsNoHolder(t *testing.T) {
 }
 
 func TestHotLockKeepsMoving(t *testing.T) {
-	testsize.Slow(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		const fsync, burst = 5 * time.Millisecond, time.Second
 		hold(t, cl, "first", "me")

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -275,7 +274,6 @@ func TestReleaseWhoseAnswerIsLost(t *testing.T) {
 // A command whose outcome is unknown converges when it is repeated: the client
 // does so by itself, with a leader that crashes between request and answer.
 func TestRepeatedCommandsConverge(t *testing.T) {
-	testsize.Slow(t)
 	for name, where := range map[string]int{"at the leader": 0, "at a follower": 1} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

@@ -125,7 +125,6 @@ func cancelOnce(t *testing.T, cl client.Client, i int, lock string, race func(*t
 
 // The same when the leader, or the member that was asked, crashes at that moment.
 func TestCancelledCallLeavesNothingBehindOverACrash(t *testing.T) {
-	testsize.Slow(t)
 	for name, where := range map[string]func(c *testcluster.Cluster) (caller, crash int){
 		"at the leader, which crashes":     func(c *testcluster.Cluster) (int, int) { return c.Leader(), c.Leader() },
 		"at a follower, the leader does":   func(c *testcluster.Cluster) (int, int) { return follower(c), c.Leader() },
@@ -173,7 +172,6 @@ func TestCancelledCallLeavesNothingBehindOverACrash(t *testing.T) {
 
 // In real time, where the cancel can fall between any two steps.
 func TestCancelledCallLeavesNothingBehindInRealTime(t *testing.T) {
-	testsize.Slow(t)
 	c := testcluster.New(t, 3)
 	for _, member := range []int{0, 1, 2} {
 		cl := c.ClientOn(member)
@@ -202,7 +200,6 @@ func TestCancelledCallLeavesNothingBehindInRealTime(t *testing.T) {
 
 // Ten thousand cancels at once leave an empty queue and no grant.
 func TestTenThousandCancels(t *testing.T) {
-	testsize.Slow(t)
 	waiters := testsize.Pick(1_000, 10_000)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		first := hold(t, c.Client(), "a", "first")

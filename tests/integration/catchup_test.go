@@ -7,7 +7,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -46,7 +45,6 @@ func TestAwayWhileTheLeaderCame(t *testing.T) {
 // The same for one that was replaced meanwhile: its name is known, and not who
 // has it now.
 func TestAwayWhileTheLeaderWasReplaced(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		lead := c.Leader()
 		away, lost := (lead+1)%5, (lead+2)%5

@@ -26,7 +26,6 @@ const (
 // member itself get through, and when its disk answers it goes on as if it had
 // been slow. New's cleanup compares the tables.
 func TestHangingDiskOfTheLeader(t *testing.T) {
-	testsize.Slow(t)
 	for _, size := range []int{3, 5}[:testsize.Raced(1, 2)] {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			bubble(t, size, testHangingDiskOfTheLeader)
@@ -189,7 +188,6 @@ func TestHangingDiskThatIsNeeded(t *testing.T) {
 
 // A follower whose disk hangs harms nobody: no call takes longer.
 func TestHangingDiskOfAFollower(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader := c.Leader()
@@ -343,7 +341,6 @@ func TestLeaderOfSlowDisksStaysAfterAQuickWrite(t *testing.T) {
 // writes that the newcomers vote, and starts again with one other member of the first
 // three: they are two of five, and must not elect a leader.
 func TestPowerCutWhileNewcomersAreLetVote(t *testing.T) {
-	testsize.Slow(t)
 	for _, seed := range []uint64{9, 32, 35, 47, 56, 57} { // of these, the disk keeps the entries and not the commit index
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

@@ -48,7 +48,6 @@ func everyCall(ctx context.Context, cl client.Client) map[string]error {
 // none, and that nothing was proposed. A pass of a client that knows several
 // members asks all of them.
 func TestNoLeader(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	const hold = 5 * time.Second
 	for _, retries := range []int{0, testsize.Pick(1, 3)} {
@@ -92,7 +91,6 @@ func TestNoLeader(t *testing.T) {
 // time-out (30 s) ends that. What was on its way by then may have been proposed,
 // as far as a caller over a network can know.
 func TestNoLeaderForLong(t *testing.T) {
-	testsize.Slow(t)
 	for _, p := range idlingPlaces(t) {
 		if p.members == 1 {
 			continue
@@ -160,7 +158,6 @@ func TestCallDuringAnElection(t *testing.T) {
 
 // The same when the caller's own member becomes the leader, or loses its office.
 func TestCallOverALossOfLeadership(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	for after := time.Duration(0); after <= 300*time.Millisecond; after += time.Duration(testsize.Pick(75, 30)) * time.Millisecond {
 		eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
@@ -192,7 +189,6 @@ func startPairs(t *testing.T, cl client.Client) *sync.WaitGroup {
 // A follower that is cut off for less than it takes to notice loses no answer
 // for long.
 func TestShortCutOfAFollower(t *testing.T) {
-	testsize.Slow(t)
 	for cut := 10 * time.Millisecond; cut <= 400*time.Millisecond; cut *= time.Duration(testsize.Pick(4, 2)) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			there := follower(c)
@@ -333,7 +329,6 @@ func TestReadsAreLinearizable(t *testing.T) {
 // A read never shows a state that is older than an answer that was given
 // before, in the midst of every fault.
 func TestReadsDuringFaults(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -419,7 +414,6 @@ func faults(c *testcluster.Cluster, seed uint64, n, size int) {
 // one beside another, tokens grow in the order of holding, every call is
 // answered, and nothing that was acknowledged is lost.
 func TestMutualExclusionDuringFaults(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	for range testsize.Pick(1, 6) {
 		seed := rand.Uint64()
@@ -508,7 +502,6 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 // A call that was proposed, or sent, and cannot be committed is answered in the
 // end: its outcome is unknown.
 func TestRequestTimeout(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	calls := map[string]func(ctx context.Context, cl client.Client) error{
 		"Acquire": func(ctx context.Context, cl client.Client) error {
@@ -574,7 +567,6 @@ func TestCallsUnderWayOutliveTheirClient(t *testing.T) {
 // Calls go on, and converge, while one leader after the other is killed: no call
 // fails, no lock is granted twice, and no token comes again.
 func TestLeaderKills(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	for _, p := range places(t) {
 		if strings.HasPrefix(p.name, "remote") && p.members == 1 {
@@ -642,7 +634,6 @@ func TestLeaderKills(t *testing.T) {
 // Who calls when the leader dies is granted a lock within 16 ticks in half of all
 // cases, which is 0.8 s by default. The others are those of split votes.
 func TestNextGrantAfterACrash(t *testing.T) {
-	testsize.Slow(t)
 	var waited []time.Duration
 	for range testsize.Pick(60, 200) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

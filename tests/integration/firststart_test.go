@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -344,7 +343,6 @@ func TestLateFounderRestartsWithItsEarlierReplacementInTheLog(t *testing.T) {
 
 // The same, but the founder crashes when its log has the replacement, and not yet the admission.
 func TestLateFounderCrashesBetweenItsReplacementAndItsAdmission(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const other, late = 1, 2
 		added := replaceBehindALeader(t, c)
@@ -388,7 +386,6 @@ func endsUnready(t *testing.T, c *testcluster.Cluster, i int) {
 // A cluster has shrunk to one member. Another cluster dials it by mistake, and ends it.
 // When the mistake is corrected, it serves again. It does not wait for its first members.
 func TestLastMemberServesAgainAfterAWrongAddress(t *testing.T) {
-	testsize.Slow(t)
 	for _, size := range []int{2, 3} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			bubble(t, size, func(t *testing.T, c *testcluster.Cluster) {

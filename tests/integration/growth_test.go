@@ -188,7 +188,6 @@ func snapshotSizes(t *testing.T, size int, test func(t *testing.T, c *testcluste
 
 // One dead disk of three is repaired under load: no call fails.
 func TestReplaceUnderLoad(t *testing.T) {
-	testsize.Slow(t)
 	for _, which := range []string{"follower", "leader"} {
 		t.Run(which, func(t *testing.T) {
 			snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -251,7 +250,6 @@ func TestOldDiskBeforeTheNewOne(t *testing.T) {
 // Two members come, and the two that were there first go, the leader among them
 // each time: no call fails.
 func TestGrowAndShrinkUnderLoad(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		held := hold(t, c.Client(), "held", "owner")
 		tr := startTraffic(t, everywhere(t, c, 3)...)
@@ -315,7 +313,6 @@ func memberOf(t *testing.T, c *testcluster.Cluster, i int) raftlock.Member {
 
 // A learner does not vote before it has caught up, and counts for nothing.
 func TestLearnerBehind(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		dead := (c.Leader() + 1) % 3
 		tr := startTraffic(t, everywhere(t, c, 3, dead)...)
@@ -349,7 +346,6 @@ func TestLearnerBehind(t *testing.T) {
 // A learner with a slower disk keeps up with a busy cluster, but always lacks hundreds of
 // entries. It must get its vote while the load lasts.
 func TestLearnerThatKeepsUpVotesUnderLoad(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Node(0).Client()
 		learner, _, addr := clusterhooks.Of(c).Enter()
@@ -373,7 +369,6 @@ func TestLearnerThatKeepsUpVotesUnderLoad(t *testing.T) {
 // The leader crashes while its snapshot is on the way to a newcomer: the next
 // leader sends its own.
 func TestLeaderCrashesDuringTransfer(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		dead := (c.Leader() + 4) % 5 // not where clients of the leader go
 		tr := startTraffic(t, everywhere(t, c, 5, dead)...)
@@ -393,7 +388,6 @@ func TestLeaderCrashesDuringTransfer(t *testing.T) {
 
 // A newcomer crashes before its first snapshot, and after it.
 func TestNewcomerCrashes(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		dead := (c.Leader() + 1) % 3
@@ -422,7 +416,6 @@ func TestNewcomerCrashes(t *testing.T) {
 
 // Newcomers that crash at any moment of their way in get in.
 func TestNewcomerCrashesAnyTime(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	for crash := range testsize.Pick(12, 60) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -470,7 +463,6 @@ func TestChangesTogether(t *testing.T) {
 // All members stop and start again after changes, on the lists that they were
 // first started with.
 func TestRestartAfterChanges(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		held := hold(t, c.Client(), "held", "owner")
 		churn(t, c.Client(), 50)
@@ -513,7 +505,6 @@ func TestRestartAfterChanges(t *testing.T) {
 // A member that was down during changes hears of them when it is back: all that
 // were there when it left may be gone by then but one.
 func TestAwayDuringChanges(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		away := follower(c)
 		c.Crash(away)
@@ -540,7 +531,6 @@ func TestAwayDuringChanges(t *testing.T) {
 
 // A name that was removed may be added again, and is another member then.
 func TestNameComesBack(t *testing.T) {
-	testsize.Slow(t)
 	snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		tr := startTraffic(t, everywhere(t, c, 3)...)
 		for round := range 3 {
@@ -607,7 +597,6 @@ func TestRemovedAndOthersReplaced(t *testing.T) {
 // A member that was away comes back to a leader that its log does not know: from
 // that one it learns who all of them are, also when none is left that it knows.
 func TestStrangersLead(t *testing.T) {
-	testsize.Slow(t)
 	for _, left := range []int{2, 0} {
 		snapshotSizes(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			away := follower(c)

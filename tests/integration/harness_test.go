@@ -93,18 +93,13 @@ func (p place) votes() bool { return p.name == joinLeader || p.name == joinFollo
 
 // places are the places that a test tries: all in a long run. What a client goes
 // through at the others, it goes through at one of these too. In a usual run, the test's name
-// chooses one role with Join, so each role gets a third of the tests. In the quick run, the name
-// chooses one of those places.
+// chooses one role with Join, so each role gets a third of the tests.
 func places(t *testing.T) []place {
 	all := allPlaces(t)
 	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
-	join := all[6:]
-	choice := crc32.ChecksumIEEE([]byte(t.Name()))
-	usual := []place{leader, follower, remoteFollower, overTLS, join[choice%3]}
-	if testsize.Quick() {
-		return []place{usual[choice%5]}
-	}
-	return testsize.Pick(testsize.Raced([]place{follower, overTLS, join[0]}, usual), all)
+	join := all[6+crc32.ChecksumIEEE([]byte(t.Name()))%3]
+	usual := []place{leader, follower, remoteFollower, overTLS, join}
+	return testsize.Pick(testsize.Raced([]place{follower, overTLS, join}, usual), all)
 }
 
 // allPlaces are all the places that a client can have: every behaviour is the same

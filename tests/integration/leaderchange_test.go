@@ -11,7 +11,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -59,7 +58,6 @@ func TestWaitWithoutRetriesOutlivesAHandOver(t *testing.T) {
 
 // A wait that has lost its leader waits for the next one once, not once for each retry.
 func TestWaitWithoutALeaderEndsInTime(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const waitTimeout, requestTimeout = 10 * time.Second, 30 * time.Second
 		hold(t, c.Client(), "a", "first")
@@ -96,7 +94,6 @@ func keepsItsQueue(t *testing.T, cl client.Client, fault func()) {
 
 // After a leader change, all waits return at once. They may be more than Limits.Pending.
 func TestWaitersAreNoLoadOverALeaderChange(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		keepsItsQueue(t, cl, func() { c.TransferLeadership((c.Leader() + 2) % 3) })
@@ -161,7 +158,6 @@ func TestWaitThatWasHeldEndsInTime(t *testing.T) {
 
 // After an outage of more than RequestTimeout, a wait still has time to commit its claim.
 func TestWaitOutlivesALongOutage(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		there := follower(c)
 		hold(t, c.Client(), "a", "first")
@@ -249,7 +245,6 @@ func TestClientLeavesAMemberThatIsClosing(t *testing.T) {
 // A call loses its leader shortly before its time is over. The repeat gets only the rest of
 // RequestTimeout, whether it is sent to the leader or waits for one.
 func TestRepeatEndsWithTheRequestTimeout(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	const requestTimeout, wait = 30 * time.Second, time.Second
 	for name, heals := range map[string]bool{"is sent": true, "is held": false} {

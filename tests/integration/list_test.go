@@ -205,7 +205,6 @@ func TestGetLocksPages(t *testing.T) {
 
 // Without a limit a listing is complete, however many pages that takes.
 func TestGetLocksGathersAll(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	locks := testsize.Pick(1200, 2500)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
@@ -263,7 +262,6 @@ func TestFreedLocksAreListedForAMinute(t *testing.T) {
 // Four listings wait for a leader, and keep their places meanwhile. The others must not be told
 // that the member is overloaded: a remote client would not ask another member.
 func TestListingsLeaveAMemberWithoutALeader(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader, lost := c.Leader(), follower(c)
 		c.Cut(lost, testcluster.Everyone) // it takes the calls, and loses its leader while they wait
@@ -287,7 +285,6 @@ func TestListingsLeaveAMemberWithoutALeader(t *testing.T) {
 
 // The leader returns just before the listings that wait give up. The first four are not through yet.
 func TestListingsAreNoOverloadAtTheEndOfAnOutage(t *testing.T) {
-	testsize.Slow(t)
 	for outage := 4800 * time.Millisecond; outage < 5*time.Second; outage += 25 * time.Millisecond { // elections vary
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			cl := remote(t, c, nil, 0)

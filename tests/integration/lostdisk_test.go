@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -55,7 +54,6 @@ func TestNewcomerThatLosesItsDiskAgainEndsNobodyElse(t *testing.T) {
 // A newcomer reaches only a member that has not heard of its place. That one cannot know
 // better, and says so; the newcomer waits for the others.
 func TestNewcomerBelievesNoMemberThatIsBehind(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		lead := c.Leader()
 		lost, behind := (lead+1)%5, (lead+2)%5
@@ -216,7 +214,6 @@ func TestNewcomerWaitsForAMajorityThatHasNoLeaderYet(t *testing.T) {
 // A member is replaced twice, and a follower is far behind. While it tries to admit the
 // second newcomer, it applies the admission of the first. That does not make a disk lost.
 func TestFollowerThatIsBehindEndsNoSecondNewcomer(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 5, func(t *testing.T, c *testcluster.Cluster) {
 		const behind, lead, lost = 0, 1, 4
 		c.TransferLeadership(lead)

@@ -298,7 +298,6 @@ func TestLaterRemovalsDoNotStarveTheLeadersOwn(t *testing.T) {
 
 // A learner that has caught up gets its vote, even if some request always waits.
 func TestRequestsDoNotStarveAPromotion(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		for i := range 3 {
 			c.DelayDisk(i, tick, 0)
@@ -664,7 +663,6 @@ func TestOwnRemovalThatANewcomerReportsIsNoSuccess(t *testing.T) {
 
 // The leader is lost after some seconds. The repeat gets only the rest of RequestTimeout.
 func TestChangeEndsWithTheRequestTimeout(t *testing.T) {
-	testsize.Slow(t)
 	const requestTimeout = 30 * time.Second
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		c.TransferLeadership(0)
@@ -884,7 +882,6 @@ func TestLastVoterServesTheReadsThatWait(t *testing.T) {
 // long as a majority is left, with clients at work all the while. New's cleanup
 // compares the tables and the members at the end.
 func TestChangesAtRandom(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	for range testsize.Pick(2, 8) {
 		seed := rand.Uint64()

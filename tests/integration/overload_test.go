@@ -40,7 +40,6 @@ func stormLimits() raftlock.Limits {
 // locks renew them in time and give them back; memory stays bounded; and when it
 // is over the cluster is at once as before.
 func TestStorm(t *testing.T) {
-	testsize.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the bounds below count garbage too
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		var clients []client.Client
@@ -237,7 +236,6 @@ func TestRepeatThatFindsItsWaiterCrowdedHasAnUnknownOutcome(t *testing.T) {
 
 // Waits do not count in Limits.Pending, so more than that can be cancelled at once.
 func TestManyWaitsThatAreCancelledTogetherEnd(t *testing.T) {
-	testsize.Slow(t)
 	const pending = 4
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		hold(t, cl, "a", "me")
@@ -353,7 +351,6 @@ func TestMemberWithdrawsMoreCallsThanASmallLimit(t *testing.T) {
 // Locks that were taken together are renewed together. If the refused renewals also came back
 // together, only Limits.Pending of them would pass each time.
 func TestRefusedRenewalsDoNotReturnTogether(t *testing.T) {
-	testsize.Slow(t)
 	const pending, holders, ttl = 4, 150, 30 * time.Second
 	for _, byRenewer := range []bool{false, true} {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
@@ -424,7 +421,6 @@ type abuse func(ctx context.Context, conn *grpc.ClientConn)
 // The disk is slow, so that the bad client's calls queue up. In virtual time only the entries
 // of the log are scarce. BenchmarkBesideABadClient in package embed has the processor, too.
 func TestBadClientOnAStreamCostsNobodyALock(t *testing.T) {
-	testsize.Slow(t)
 	// Beside a flood, a call takes three writes instead of one. A renewal has a quarter of the TTL.
 	const write, ttl = 100 * time.Millisecond, 1500 * time.Millisecond
 	var unread []byte

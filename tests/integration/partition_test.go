@@ -18,7 +18,6 @@ import (
 
 // A follower asks for the end of a grant that has waited, in two ways. Both share one request timeout.
 func TestAcquireReturnsInTimeIfItsMemberIsCutOffAfterTheGrant(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader, own := c.Leader(), follower(c)
 		other := c.ClientOn(leader)
@@ -61,7 +60,6 @@ func TestPlainAcquireThatIsRefusedAfterALostAttemptIsUnsure(t *testing.T) {
 
 // ErrLeaderUnavailable promises that nothing was proposed. But the first attempt has got the lock.
 func TestCallThatMeetsNoLeaderAfterALostAnswerIsUnavailable(t *testing.T) {
-	testsize.Slow(t)
 	for _, limit := range []time.Duration{9 * time.Second, time.Hour} { // the first ends between two attempts
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			own := follower(c)
@@ -161,7 +159,6 @@ func TestResultAfterALostAnswerSaysWhatItsErrorSays(t *testing.T) {
 // them. Who waits there over the network claims the place at another member. So does
 // who waits at a member that is cut off from the others.
 func TestWaiterOfASilentMember(t *testing.T) {
-	testsize.Slow(t)
 	for name, test := range map[string]struct {
 		leads, stream bool
 		fail          func(*testcluster.Cluster, int)
@@ -307,7 +304,6 @@ func TestRepeatedReadEndsWithTheRequestTimeout(t *testing.T) {
 
 // The claim of a forwarded wait is given back, or times out. Neither costs a retry.
 func TestWaitOutlivesALeaderThatDoesNotServe(t *testing.T) {
-	testsize.Slow(t)
 	for name, after := range map[string]time.Duration{"not proposed": 0, "not committed": 2 * tick} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
@@ -344,7 +340,6 @@ func TestRemoteWaitLeavesAMemberThatItsLeaderDoesNotHear(t *testing.T) {
 
 // A member cannot always tell whether the fault is its own: an older leader does not say whom it hears.
 func TestRemoteWaitHearsOfALeaderThatDoesNotServe(t *testing.T) {
-	testsize.Slow(t)
 	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
 		bubble(t, 2, func(t *testing.T, c *testcluster.Cluster) {
 			hold(t, c.Client(), "a", "first")
@@ -362,7 +357,6 @@ func TestRemoteWaitHearsOfALeaderThatDoesNotServe(t *testing.T) {
 
 // The client pings its member once a second. The cut may come at any point between two pings.
 func TestRemoteWaiterKeepsItsPlaceIfItsMemberIsNotHeard(t *testing.T) {
-	testsize.Slow(t)
 	for before := 800 * time.Millisecond; before <= 1100*time.Millisecond; before += 50 * time.Millisecond {
 		waiterKeepsItsPlace(t, before, (*testcluster.Cluster).Cut)
 	}
@@ -407,7 +401,6 @@ func waiterKeepsItsPlace(t *testing.T, before time.Duration, cut func(c *testclu
 
 // A leader whose frames all get lost is deposed; with some lost all goes on.
 func TestDroppedFrames(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		leader := c.Leader()
 		c.Drop(leader, testcluster.Everyone, 1)

@@ -21,7 +21,6 @@ import (
 // A long queue is served in its exact order while the leader crashes, is cut
 // off, and is restarted gracefully.
 func TestThousandWaitersAreServedInOrder(t *testing.T) {
-	testsize.Slow(t)
 	for name, priority := range map[string]func(i int) int32{
 		"in order of arrival": func(int) int32 { return 0 },
 		"by priority":         func(i int) int32 { return int32(i*7%5 - 2) },
@@ -357,7 +356,6 @@ func TestQueueIsTheSameEverywhere(t *testing.T) {
 
 // A grant that had to wait ends, for who got it, no later than in the table.
 func TestEndOfAGrantThatWaited(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	for _, fall := range []bool{false, true} {
 		eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
@@ -387,7 +385,6 @@ func TestEndOfAGrantThatWaited(t *testing.T) {
 // A call whose member was cut off for longer than its window joins the queue
 // anew, at its end.
 func TestWaitOutlivesItsPlace(t *testing.T) {
-	testsize.Slow(t)
 	for _, request := range []string{"", "r"} {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			there := follower(c)

@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/burst"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -65,7 +64,6 @@ func (l *lab) workInBurst(d *desk) burst.Work {
 
 // A seed of the simulation has only one or two of these bursts, so it may miss a broken withdrawal.
 func TestBurstsLeaveNoGrantBehind(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t, 1)
 		defer l.cancel()

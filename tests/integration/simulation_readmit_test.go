@@ -4,14 +4,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 // TestSimulationWithReadmit is TestSimulation without an operator who changes the members.
 // Members lose their disks, and must come back by themselves in the middle of all other faults.
 func TestSimulationWithReadmit(t *testing.T) {
-	testsize.Slow(t)
 	simulateSeeds(t, func(t *testing.T, seed uint64) *lab {
 		l := newLab(t, seed, testcluster.WithReadmit())
 		losses := &diskLosses{left: l.dice.Perm(len(l.nemesis.members))}

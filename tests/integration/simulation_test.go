@@ -42,7 +42,6 @@ import (
 // repeats: with one processor, as here, both are nearly the same each time, and a
 // failure that does not come back at once does so within a few runs.
 func TestSimulation(t *testing.T) {
-	testsize.Slow(t)
 	simulateSeeds(t, func(t *testing.T, seed uint64) *lab {
 		l := newLab(t, seed)
 		if seed%2 == 0 {

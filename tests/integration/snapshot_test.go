@@ -12,7 +12,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -157,7 +156,6 @@ func beyondTheHorizon(t *testing.T, c *testcluster.Cluster, down bool) {
 // A transfer that does not get on is given up after a minute and tried again;
 // nobody else notices.
 func TestSnapshotTransferThatHangs(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		lead := c.Leader()
 		behind := (lead + 1) % 3
@@ -197,7 +195,6 @@ func TestSnapshotTransferThatHangs(t *testing.T) {
 
 // Whoever is lost while a snapshot is on its way, it comes in the end.
 func TestSnapshotTransferThatBreaks(t *testing.T) {
-	testsize.Slow(t)
 	for _, lost := range []string{"sender", "receiver", "way"} {
 		t.Run(lost, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

@@ -197,7 +197,6 @@ func TestStatsOfAMemberThatRestartsAloneHaveNoOldGrants(t *testing.T) {
 
 // A snapshot does not tell the grants that it replaces. So their time must not count either.
 func TestRateAfterASnapshotFromTheLeader(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const rate = 10
 		cl, away := c.ClientOn(c.Leader()), (c.Leader()+1)%3

@@ -161,7 +161,6 @@ func TestBackoffAdvice(t *testing.T) {
 
 // A cluster that nobody uses writes nothing.
 func TestIdleClusterWritesNothing(t *testing.T) {
-	testsize.Slow(t)
 	costly(t)
 	idle := time.Duration(testsize.Pick(2, 20)) * time.Minute
 	begun := time.Now()

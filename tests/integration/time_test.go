@@ -58,7 +58,6 @@ func leaderless(t *testing.T, c *testcluster.Cluster, d downfall) (span time.Dur
 // A grant ends neither early nor later than its TTL and the spans without a
 // leader allow, whatever happens to the leaders.
 func TestTTLOverTwoFailovers(t *testing.T) {
-	testsize.Slow(t)
 	const ttl = 30 * time.Second
 	for i, first := range downfalls {
 		for j, second := range downfalls {
@@ -90,7 +89,6 @@ func TestTTLOverTwoFailovers(t *testing.T) {
 // Quiet time before a failover counts: nobody lives longer because nothing was
 // written.
 func TestQuietTimeCountsOverAFailover(t *testing.T) {
-	testsize.Slow(t)
 	const ttl = 30 * time.Second
 	for _, d := range downfalls {
 		t.Run(d.name, func(t *testing.T) {

@@ -68,7 +68,6 @@ func TestTransferRefused(t *testing.T) {
 // The leadership can be handed over at any moment, also at the one at which raft
 // counts anew who is there.
 func TestTransferAtAnyMoment(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		for i := 0; i < 400; i += testsize.Pick(5, 1) {
 			time.Sleep(election + time.Duration(i)*beat/4)
@@ -182,7 +181,6 @@ func TestOpposedTransfersOverSlowLinksEnd(t *testing.T) {
 // At each new leader, other changes take longer than an election timeout. The transfer that
 // is fulfilled must not wait behind them, and behind the opposed one.
 func TestOpposedTransfersBehindOtherChangesEnd(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		c.TransferLeadership(2)
 		for i := range 3 {
@@ -263,7 +261,6 @@ func TestRemoteRenewalInTimeSurvivesAHandOver(t *testing.T) {
 // The leader keeps the renewal for longer than a call waits for a leader. When it steps down,
 // the renewal must go on to the successor without a pause.
 func TestRenewalInTimeSurvivesAStalledHandOver(t *testing.T) {
-	testsize.Slow(t)
 	for place, dial := range map[string]func(t *testing.T, c *testcluster.Cluster, from int) client.Client{
 		"remote, leader": func(t *testing.T, c *testcluster.Cluster, from int) client.Client { return remote(t, c, nil, from) },
 		"follower": func(_ *testing.T, c *testcluster.Cluster, from int) client.Client {

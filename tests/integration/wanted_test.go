@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -231,7 +230,6 @@ func TestWantedPollsOlderMembers(t *testing.T) {
 }
 
 func TestWantedBeyondTheLimitOfOneCall(t *testing.T) {
-	testsize.Slow(t)
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		cl := c.Client()
 		var last *client.Held

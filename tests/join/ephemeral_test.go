@@ -78,7 +78,6 @@ func TestVoterWithoutAMajorityKeepsItsLog(t *testing.T) {
 }
 
 func TestSeatsReturnToLastingDisks(t *testing.T) {
-	testsize.Slow(t)
 	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 		lasting, others := d.Instances(), startEphemeral(d, 3)
 		for _, old := range lasting {
@@ -122,7 +121,6 @@ func recoverAt(t *testing.T, stays *testcluster.Instance, gone ...*testcluster.I
 }
 
 func TestOnlyVoterThatStaysKeepsItsSeatWithoutALinkToTheLeader(t *testing.T) {
-	testsize.Slow(t)
 	for from := time.Second; from <= 5*time.Second; from += testsize.Pick(2*time.Second, time.Second/4) {
 		ephemeral(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 			voters := d.Settle()
@@ -140,7 +138,6 @@ func TestOnlyVoterThatStaysKeepsItsSeatWithoutALinkToTheLeader(t *testing.T) {
 }
 
 func TestVoterThatReturnsLateKeepsALog(t *testing.T) {
-	testsize.Slow(t)
 	for back := 19 * time.Second; back <= 20*time.Second; back += testsize.Pick(time.Second/2, time.Second/20) {
 		ephemeral(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 			voters := d.Settle()

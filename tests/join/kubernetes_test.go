@@ -72,7 +72,6 @@ func (r rollout) advance(t *testing.T, d *testcluster.Deployment, pods []*pod) (
 }
 
 func TestKubernetesDefaultRollout(t *testing.T) {
-	testsize.Slow(t)
 	kinds := []rollout{{probe: true}, {startUp: 5 * time.Second}, {startUp: 5 * time.Second, probe: true}}
 	for _, r := range kinds[:testsize.Pick(2, 3)] {
 		t.Run(fmt.Sprintf("startUp=%v,probe=%t", r.startUp, r.probe), func(t *testing.T) {
@@ -84,7 +83,6 @@ func TestKubernetesDefaultRollout(t *testing.T) {
 }
 
 func TestKubernetesDeletesAllPods(t *testing.T) {
-	testsize.Slow(t)
 	for _, gap := range []time.Duration{2 * time.Second, 15 * time.Second} { // after 10 s, only one voter is left
 		t.Run(fmt.Sprint("gap=", gap), func(t *testing.T) {
 			onKubernetes(t, 4, func(_ *testing.T, d *testcluster.Deployment) {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/clustertest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -149,7 +148,6 @@ func TestHangingDiskCostsTheLeadersCallersOneHandOver(t *testing.T) {
 }
 
 func TestLeadersCallersGoOnAsSoonAsItIsBack(t *testing.T) {
-	testsize.Slow(t)
 	for name, row := range map[string]struct {
 		fault      func(*leaderCalls)
 		lasts, ttl time.Duration
@@ -182,7 +180,6 @@ func TestLeadersCallersGoOnAsSoonAsItIsBack(t *testing.T) {
 }
 
 func TestLeadersCallsEndInTimeWithoutAMajority(t *testing.T) {
-	testsize.Slow(t)
 	for name, fault := range map[string]func(*leaderCalls){"cut off": (*leaderCalls).cutOff, "all disks hang": (*leaderCalls).hangAll} {
 		t.Run(name+"/deadline", func(t *testing.T) {
 			atLeader(t, func(t *testing.T, l *leaderCalls) {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/jobrecord"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -111,7 +110,6 @@ func TestSurvivorThatMissedAHandOverGivesNoSecondHolder(t *testing.T) {
 }
 
 func TestJobIsPausedDuringTheClustersPause(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.Deploy(t, 3)
 		voters, ctx := d.Settle(), t.Context()

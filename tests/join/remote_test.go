@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -26,7 +25,6 @@ func holdsRemotely(t *testing.T, d *testcluster.Deployment, ttl time.Duration) (
 }
 
 func TestRemoteHolderOutlastsAllInstancesBetweenTwoRenewals(t *testing.T) {
-	testsize.Slow(t)
 	for _, c := range []struct {
 		ttl       time.Duration
 		old, next int

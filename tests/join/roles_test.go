@@ -9,7 +9,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/clustertest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -73,7 +72,6 @@ func cutOffBriefly(_ *testing.T, d *testcluster.Deployment, own *testcluster.Ins
 }
 
 func TestHoldsWaitsAndOwnersSurviveEachChangeOfRole(t *testing.T) {
-	testsize.Slow(t)
 	for name, row := range map[string]struct {
 		from   role
 		change roleChange

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -28,7 +27,6 @@ func number(variable string, usual int) int {
 
 // A seed chooses the faults. The order of goroutines, and the ids, differ from run to run.
 func TestSimulation(t *testing.T) {
-	testsize.Slow(t)
 	for i := range number("RAFTLOCK_SIM_SEEDS", 2) {
 		seed := number("RAFTLOCK_SIM_FIRST", 1) + i
 		t.Run(fmt.Sprint("RAFTLOCK_SIM_FIRST=", seed), func(t *testing.T) {

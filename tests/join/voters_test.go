@@ -62,7 +62,6 @@ func TestRollingUpdateKeepsLocks(t *testing.T) {
 }
 
 func TestAllVotersCloseAtOnce(t *testing.T) {
-	testsize.Slow(t)
 	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 		start(d, 17)
 		d.Settle()
@@ -109,7 +108,6 @@ func TestNameComesBackWithAnEmptyDisk(t *testing.T) {
 }
 
 func TestHoldsAndWaitsOutlastChangesOfTheRole(t *testing.T) {
-	testsize.Slow(t)
 	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 		own := d.Start("a")
 		held, err := client.Hold(t.Context(), own.Client(), "a", client.WithTTL(3*time.Second))
@@ -139,7 +137,6 @@ func TestHoldsAndWaitsOutlastChangesOfTheRole(t *testing.T) {
 
 // Each new instance starts as its predecessor dies, and the next one dies when it passes its probe.
 func TestProbeHoldsARolloutWithoutCloseBack(t *testing.T) {
-	testsize.Slow(t)
 	deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 		for _, old := range d.Instances() {
 			next, begun := d.Start(""), time.Now()
@@ -157,7 +154,6 @@ func TestProbeHoldsARolloutWithoutCloseBack(t *testing.T) {
 }
 
 func TestNextVoterMayGoWhenTheProbePasses(t *testing.T) {
-	testsize.Slow(t)
 	for round := range testsize.Pick(18, 36) {
 		deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 			old, disk := d.Settle(), []time.Duration{5, 30, 60}[round%3]*time.Millisecond

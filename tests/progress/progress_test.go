@@ -154,11 +154,7 @@ func (s *scenario) runFaults() {
 	if offered := usualRate * int64(window.Seconds()); s.usual < offered/2 {
 		s.t.Fatalf("without a fault, %d of about %d requests finish", s.usual, offered)
 	}
-	count := len(faults)
-	if testsize.Quick() {
-		count = 2
-	}
-	for _, i := range rand.New(rand.NewPCG(s.seed, 1)).Perm(count) {
+	for _, i := range rand.New(rand.NewPCG(s.seed, 1)).Perm(len(faults)) {
 		faults[i].run(s)
 		s.run(recoveryTime)
 		s.check("after "+faults[i].name, s.run(window))

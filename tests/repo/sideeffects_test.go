@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // What a library must not touch: it belongs to the process. A trailing dot
@@ -30,7 +28,6 @@ var processes = []string{
 // TestNoSideEffects holds a guest's manners: whoever links the library, or opens
 // a member, keeps his process to himself. Programs own theirs.
 func TestNoSideEffects(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	eachFile(t, isProduct, func(s *source, dir string, file *ast.File) {
 		if isProgram(dir) || dir == filepath.Join("internal", "testutil", "testsize") { // only tests import that
@@ -76,7 +73,6 @@ var knownVariables = map[string]string{
 // TestNoVariables holds that packages keep no state: what is declared at their
 // top is never written, nor made to be.
 func TestNoVariables(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, dir := range goDirs(t) {
 		s := parse(t, dir, isProduct)

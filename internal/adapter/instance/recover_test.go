@@ -15,7 +15,6 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // wreck is a cluster with a lock, of which one voter and two clients are left.
@@ -76,7 +75,6 @@ func (w *wreck) wantLock() {
 }
 
 func TestRepeatTakesAnInterruptedRecoveryOver(t *testing.T) {
-	testsize.Slow(t)
 	for _, steps := range [][]string{{protocol.StepPromise}, {protocol.StepPromise, protocol.StepChoose}} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWreck(t)
@@ -131,7 +129,6 @@ func TestReturningMajorityEndsAnInterruptedRecovery(t *testing.T) {
 
 // The operator has vouched wrongly, and the old majority replaces the recovered voter while that is down.
 func TestRestartedVoterKeepsTheRecoveredLog(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWreck(t)
 		w.check(w.recover())
@@ -150,7 +147,6 @@ func TestRestartedVoterKeepsTheRecoveredLog(t *testing.T) {
 
 // The old roster names no instance of the recovered cluster, so only the addresses behind Join connect them.
 func TestOldMajorityFindsTheRecoveredCluster(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWreck(t)
 		w.check(w.recover())
@@ -267,7 +263,6 @@ func (s slowStorage) Close() error {
 }
 
 func TestSurvivorOutlastsAStallOfItsNode(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		w := newWreck(t)
 		w.check(w.left[0].Close())

@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // verdictOf is that of status --cluster with these endpoints.
@@ -27,7 +26,6 @@ func (s *site) verdictOf(all ...*Instance) verdict.Verdict {
 }
 
 func TestNextVoterMayGoWhenTheVerdictIsWell(t *testing.T) {
-	testsize.Slow(t)
 	for round := range 6 {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t)

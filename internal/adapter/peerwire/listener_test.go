@@ -17,7 +17,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // knock connects to addr, sends data, and reads until the other side closes.
@@ -39,7 +38,6 @@ func knock(t *testing.T, kind, addr, data string) {
 const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 func TestGarbage(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel() // it mostly waits
 	settings := "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 	garbage := map[string]string{
@@ -74,7 +72,6 @@ func TestGarbage(t *testing.T) {
 
 // An opened stream outlives the limits of its opening.
 func TestOpeningLimitEndsWithTheStreamsStart(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel() // it mostly waits
 	short := defaultLimits
 	short.opening = 1500 * time.Millisecond // enough for an honest dialler on a busy machine

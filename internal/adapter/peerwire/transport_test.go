@@ -20,7 +20,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/internal/testutil/transporttest"
 )
 
@@ -38,7 +37,6 @@ func TestContract(t *testing.T) {
 }
 
 func TestContractMutualTLS(t *testing.T) {
-	testsize.Slow(t)
 	if testing.Short() {
 		t.Skip("the plain one runs")
 	}

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestNameOfABackupIsSynced(t *testing.T) {
@@ -32,7 +31,6 @@ func TestNameOfABackupIsSynced(t *testing.T) {
 // After a crash, the directory is empty, or whole, or no member starts on it. Unless it is
 // whole, the command can run again.
 func TestRestoreCrashesAtEachStep(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	w := newWreck(t)
 	var refused atomic.Int32
@@ -61,7 +59,6 @@ func TestRestoreCrashesAtEachStep(t *testing.T) {
 }
 
 func TestRestoreIsRepeatedAfterEachFailedSync(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	strace, w := findStrace(t), newWreck(t)
 	for _, call := range []string{"fsync", "fdatasync"} {

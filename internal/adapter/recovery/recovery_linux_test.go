@@ -140,7 +140,6 @@ func eachCrash(t *testing.T, backup string, prepare, check func(s *site)) {
 // After a crash, the directory is the old member's or the new cluster's. In both cases, the
 // command can run again.
 func TestRecoverCrashesAtEachStep(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	w := newWreck(t)
 	look := func(dir string) recovery.Report {

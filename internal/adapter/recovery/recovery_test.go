@@ -154,7 +154,6 @@ func TestPeriodOfOnceDoesNotCountAsATTL(t *testing.T) {
 
 // The old member has seen a change of the members that the survivor has not.
 func TestOldMemberThatComesBackEnds(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newSite(t, "n1", "n2", "n3")
 	s.stop("n1")
@@ -363,7 +362,6 @@ func (s *site) load(workers int, l *ledger) (stop func()) {
 // In each round the survivor stops first, so it misses grants. One of them is never released.
 // The full run is: go test ./internal/adapter/recovery -run UnderLoad -disasters 20
 func TestMajorityIsDestroyedUnderLoad(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	names := []string{"n1", "n2", "n3"}
 	s, l := newSite(t, names...), &ledger{t: t}
@@ -541,7 +539,6 @@ func (c heldUp) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 }
 
 func TestHoldRefusesALateGrantAfterARecovery(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := newSite(t, "n1")
 	known := s.take(client.AcquireRequest{LockID: "known"})

@@ -330,7 +330,6 @@ func TestDirectoryStaysBounded(t *testing.T) {
 // A member that was sent a snapshot and nothing else begins new segments like any
 // other, though etcd's code names them after entries that it has read.
 func TestSegmentsAfterAnInstalledSnapshot(t *testing.T) {
-	testsize.Slow(t)
 	for _, lost := range []int{0, 5} { // entries beyond the snapshot, of a leader that lost
 		dir := testsize.MemoryDir(t)
 		s := storagetest.Started(t, diskAt(dir))

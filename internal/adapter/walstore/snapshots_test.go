@@ -18,7 +18,6 @@ import (
 // The disk as it is at each step of snapshots, their naming and what is let go
 // of: it loads as before the operation or as after it.
 func TestSnapshotsCrashAnywhere(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	c := newScenario(t, 60)
 	dir, copies := testsize.MemoryDir(t), testsize.MemoryDir(t)
@@ -54,7 +53,6 @@ func TestSnapshotsCrashAnywhere(t *testing.T) {
 // Each step fails once. What was written aside is gone, and everything else goes
 // on; any other failure is final, and what was acknowledged is found again.
 func TestSnapshotsWhenAStepFails(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	c := newScenario(t, 60)
 	injected := errors.New("injected")

@@ -36,7 +36,6 @@ func TestAppendWhenTheDiskIsFull(t *testing.T) {
 // Each system call that an append makes fails in turn, once or for good, up to
 // and within the making of a new segment.
 func TestAppendWhenASystemCallFails(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("some seconds")
@@ -218,7 +217,6 @@ func life(t *testing.T, dir string, args ...string) (done int) {
 // what was under way, too. The usual run breaks one call of each kind, the long run
 // seven, and RAFTLOCK_EVERY=1 all of them.
 func TestLifeBrokenAtEverySystemCall(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")
@@ -299,7 +297,6 @@ func recordLife(t *testing.T, strace, dir string) (calls map[string]int, paths [
 // What is made durable in which order when a snapshot is saved and installed: no
 // other test can see an fsync that is missing.
 func TestDurableOrderOfSnapshots(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	strace := findStrace(t)
 	root, err := filepath.EvalSymlinks(testsize.MemoryDir(t))

@@ -8,8 +8,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 const fewFiles = 128
@@ -117,7 +115,6 @@ func TestFileThatClosesDoesNotHideAWrappedConnection(t *testing.T) {
 
 // After a peak of the host, its files may have all kept numbers, while many lower ones are free.
 func TestCheckOfAWrappedConnectionLeavesTheFreeFiles(t *testing.T) {
-	testsize.Slow(t)
 	tcp, _ := listen(t, MaxOpen)
 	lowerFileLimit(t)
 	takeKeptFiles(t)

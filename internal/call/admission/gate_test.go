@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -111,7 +110,6 @@ func (c *cluster) fill(t *testing.T) (places []*Place) {
 }
 
 func TestOverloadedClusterKeepsItsRate(t *testing.T) {
-	testsize.Slow(t)
 	const rate = 1000
 	for name, limit := range map[string]limiter{
 		"deadline":       deadline(500 * time.Millisecond),
@@ -129,7 +127,6 @@ func TestOverloadedClusterKeepsItsRate(t *testing.T) {
 }
 
 func TestDistantClusterGetsAPlaceForEachWorker(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		const workers, roundTrip = 3000, 300 * time.Millisecond
 		c := newCluster(100_000, roundTrip)

@@ -19,7 +19,6 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -177,7 +176,6 @@ func TestUpgradeToAStreamForCalls(t *testing.T) {
 // While calls pile up between two members, because the way is slow or the leader is,
 // raft's messages go on, and the leader leads. When the way is free all are answered.
 func TestCallsThatPileUpDoNotDelayRaft(t *testing.T) {
-	testsize.Slow(t)
 	inBubble(t, func(t *testing.T) {
 		network, stalled := memnet.New(), make(chan struct{})
 		var members []*member

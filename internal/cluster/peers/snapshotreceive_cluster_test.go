@@ -116,7 +116,6 @@ func (s *breakingStream) Send(frame []byte) error {
 // A transfer that breaks leaves nothing behind on the receiver's disk, wherever it
 // breaks, and the next one gives it the leader's table.
 func TestSnapshotTransferBreaksAtAnyChunk(t *testing.T) {
-	testsize.Slow(t)
 	for name, at := range map[string]func(chunks int) int{
 		"at the first chunk":       func(int) int { return 1 },
 		"in the middle":            func(chunks int) int { return (chunks + 1) / 2 },
@@ -328,7 +327,6 @@ func newStuckFollower(t *testing.T, rounds int, early bool) *stuckFollower {
 // A snapshot stays on disk, and in memory as a whole table, until it is installed. A member
 // whose log hangs must not collect one for each snapshot that its leader takes.
 func TestSnapshotsDoNotPileUpWhileTheLogHangs(t *testing.T) {
-	testsize.Slow(t)
 	t.Run("in a snapshot", func(t *testing.T) { testSnapshotPile(t, false) })
 	t.Run("for so long that the member drops messages", func(t *testing.T) { testSnapshotPile(t, true) })
 }
@@ -352,7 +350,6 @@ func testSnapshotPile(t *testing.T, early bool) {
 // The leader pauses longer after each refused snapshot. It must not wait
 // for the end of that pause when it needs the follower for a majority.
 func TestFollowerGoesOnAsSoonAsItsLogAnswersAgain(t *testing.T) {
-	testsize.Slow(t)
 	for _, early := range []bool{false, true} {
 		inBubble(t, func(t *testing.T) {
 			c := newStuckFollower(t, testsize.Raced(5, 25), early)

@@ -266,7 +266,6 @@ func TestLeadershipDoesNotGoBackAndForth(t *testing.T) {
 
 // The majority does not need the member that lacks a snapshot. Its own reads do.
 func TestLeaderWithABadDiskDoesNotKeepAMemberBehind(t *testing.T) {
-	testsize.Slow(t)
 	for name, fault := range map[string]func(*badFiles){
 		"its disk is full": func(d *badFiles) { d.full.Store(true) },
 		"its reads fail":   func(d *badFiles) { d.readsFail.Store(true) },
@@ -295,7 +294,6 @@ func TestLeaderWithABadDiskDoesNotKeepAMemberBehind(t *testing.T) {
 
 // The only member that can send a snapshot is the last to get each entry.
 func TestLeadershipReachesAFarMemberWithAGoodDisk(t *testing.T) {
-	testsize.Slow(t)
 	inBubble(t, func(t *testing.T) {
 		c := newPatientMembers(t)
 		bad, far, behind := c.names[:3], c.names[3], c.names[4]
@@ -407,7 +405,6 @@ func (c *fiveMembers) requireReads(t *testing.T, at string, limit time.Duration)
 // The sender reads several chunks before it looks at an answer. Together they take longer than
 // a transfer may stand still.
 func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
-	testsize.Slow(t)
 	inBubble(t, func(t *testing.T) {
 		c := newPatientMembers(t)
 		leader, behind := c.names[0], c.names[1]
@@ -426,7 +423,6 @@ func TestSnapshotThatIsReadSlowlyArrives(t *testing.T) {
 
 // Each read ends, but only after the transfer was broken off.
 func TestLeaderWhoseReadsComeTooLateHandsOver(t *testing.T) {
-	testsize.Slow(t)
 	inBubble(t, func(t *testing.T) {
 		c := newPatientMembers(t)
 		leader, behind := c.names[0], c.names[1]
@@ -500,7 +496,6 @@ func (c *fiveMembers) fillTwoChunks(t *testing.T) {
 // The sender looks at no answer until its window is full. If the link is slow, that takes longer
 // than a leader lets a transfer stand still, and each successor would begin anew.
 func TestSnapshotThatIsSentSlowlyArrives(t *testing.T) {
-	testsize.Slow(t)
 	inBubble(t, func(t *testing.T) {
 		c := newPatientMembers(t)
 		behind := c.names[1]

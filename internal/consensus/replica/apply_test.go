@@ -8,13 +8,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/model/command"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // Each fault lasts for two thirds of the TTL. Then the leader is lost, and the member that had
 // the fault leads if it can.
 func TestRule11FaultExtendsALockOnlyALittle(t *testing.T) {
-	testsize.Slow(t)
 	faults := map[string]func(n *testNode, on bool){
 		"partition": func(n *testNode, on bool) { n.cut = on },
 		"hung disk": func(n *testNode, on bool) { n.diskHung = on },
@@ -51,7 +49,6 @@ func TestRule11FaultExtendsALockOnlyALittle(t *testing.T) {
 }
 
 func TestRule11QuietClusterWritesLittle(t *testing.T) {
-	testsize.Slow(t)
 	l := newHarness(t, 3)
 	n := l.nodes[0]
 	l.elect(n)
@@ -116,7 +113,6 @@ func TestQuietFollowersDropStaleDeadlines(t *testing.T) {
 // The table forgets only in an entry. If one entry had to forget 200 000 items, the leader
 // would be silent for too long.
 func TestQuietLeaderLetsTheTableForgetABurst(t *testing.T) {
-	testsize.Slow(t)
 	const bursts, each, few = 30, 1000, 10_000
 	for name, c := range map[string]command.Command{
 		"freed locks": {Kind: command.Acquire, Client: "me", TTL: command.Span(100 * time.Millisecond)},

@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // A disk hangs when it has finished nothing for as long as it is given, however
@@ -224,7 +223,6 @@ func TestFollowerWithAHangingDisk(t *testing.T) {
 
 // The answers to many messages wait for the disk. They must not pile up for as long as it hangs.
 func TestHangingDiskDoesNotFillTheMemory(t *testing.T) {
-	testsize.Slow(t)
 	for name, provoke := range map[string]func(l *harness, leader, hung *testNode){
 		"appends": func(*harness, *testNode, *testNode) {},
 		"votes":   func(_ *harness, leader, _ *testNode) { leader.cut = true },

@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -284,7 +283,6 @@ func TestUnheardGrantEndsBehindABacklog(t *testing.T) {
 // The table keeps the place or the grant of a caller who has gone for only 2 s. A backlog of
 // acquires can take longer, so a claim must not wait behind it.
 func TestClaimPassesABacklog(t *testing.T) {
-	testsize.Slow(t)
 	for _, test := range []struct {
 		name                string
 		granted, atFollower bool

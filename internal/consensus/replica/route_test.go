@@ -7,7 +7,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -146,7 +145,6 @@ func TestGrantOfACallerWhoHasGone(t *testing.T) {
 // A grant that another call of the same identity was told of keeps its end, and
 // one that is claimed afterwards gets its TTL: else two clients would hold it.
 func TestGrantThatAnotherCallKnowsOf(t *testing.T) {
-	testsize.Slow(t)
 	again := func(l *harness, n *testNode) {
 		if rep := l.do(n, acquireOf("a", "you")); rep.Remaining != command.Span(time.Minute) {
 			l.t.Errorf("the other call is told %v", time.Duration(rep.Remaining))

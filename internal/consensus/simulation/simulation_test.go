@@ -70,7 +70,6 @@ func tellSeed(t *testing.T, seed uint64) (over func()) {
 
 // The same seed makes the same run.
 func TestSimulationRepeats(t *testing.T) {
-	testsize.Slow(t)
 	plan, seeds := simPlanOf(t), 2
 	switch {
 	case plan.only && !plan.asked:

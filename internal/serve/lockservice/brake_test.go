@@ -80,7 +80,6 @@ func TestSlowedRefusalDoesNotBecomeATimeout(t *testing.T) {
 
 // The first refusal tells a holder that it has lost its lock, so it must never come late.
 func TestOnlyRepeatedRefusalsOfAGrantAreSlowedDown(t *testing.T) {
-	testsize.Slow(t)
 	for name, tc := range map[string]struct {
 		release bool
 		unary   bool
@@ -207,7 +206,6 @@ func TestUnaryFloodSparesOthersAtItsAddress(t *testing.T) {
 
 // This client clears a lock before each use. Its own successes must not look like those of others.
 func TestLoneClientIsNotSlowedDown(t *testing.T) {
-	testsize.Slow(t)
 	for name, mode := range map[string]client.StreamMode{"stream": client.StreamOn, "unary": client.StreamOff} {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {

@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -34,7 +33,6 @@ func pairs(n int) map[string]string {
 
 // A decoded filter can take many times its size on the wire, and listing needs no permission.
 func TestListingsThatWaitKeepNoLargeFilter(t *testing.T) {
-	testsize.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := openDesk(t, lockservice.Config{Backend: &busyList{}, Cluster: none, Leader: nobody})
 		const calls = 100

@@ -1,9 +1,9 @@
 // Package testsize tells a test how much work it should do.
 //
-// "go test ./..." is the quick run: few rounds, a part of each matrix, and no slow test.
-// A test that -run selects always runs, with its whole matrix. "make slow" selects all.
-// "make long" sets RAFTLOCK_LONG=1. Then tests do all their rounds, and the tests
-// whose names begin with TestLong run too.
+// One variable chooses the size of a run. By default, tests do a few rounds. With
+// RAFTLOCK_LONG=1 ("make long") they do all their rounds, and the tests whose names begin
+// with TestLong run too. The flag -short leaves out some tests that wait in real time, and
+// reduces the rounds under the race detector. The flag -run only selects tests.
 //
 //	for seed := range testsize.Pick(20, 1000) { ... }
 //
@@ -27,19 +27,6 @@ func LongOnly(tb testing.TB) {
 	tb.Helper()
 	if !Long() {
 		tb.Skip("runs with RAFTLOCK_LONG=1: make long")
-	}
-}
-
-// Quick reports whether this is the quick run: neither a long one, nor one with -run.
-// Before the flags are parsed, as in a test's child process, no run counts as quick.
-func Quick() bool { return !Long() && flag.Parsed() && flag.Lookup("test.run").Value.String() == "" }
-
-// Slow skips the test in the quick run. Call it in a test that takes more than a quarter of a
-// second, unless it is the only one of its feature.
-func Slow(tb testing.TB) {
-	tb.Helper()
-	if Quick() {
-		tb.Skip("slow: select it with -run, or make slow")
 	}
 }
 
@@ -80,15 +67,9 @@ func OneGoroutine(tb testing.TB) {
 	}
 }
 
-// Segment is the size for walstore.UseSegmentSize: that of production, except in the quick
-// run and in "make race". A member reads its segments whole when it starts, and that is slow.
-func Segment() int64 {
-	const small = 256 << 10
-	if Quick() {
-		return small
-	}
-	return Raced[int64](small, 16<<20)
-}
+// Segment is the size for walstore.UseSegmentSize: that of production, except in "make race".
+// A member reads its segments whole when it starts, and that is slow under the detector.
+func Segment() int64 { return Raced[int64](256<<10, 16<<20) }
 
 // Parallel lets n parallel tests run at once, unless -parallel says otherwise. Call it
 // in TestMain of a package whose tests mostly wait for timers, disks or processes.

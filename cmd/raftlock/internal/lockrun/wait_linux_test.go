@@ -485,7 +485,6 @@ func TestHelpListsTheExitCodeOfAClusterThatGrantsNothingYet(t *testing.T) {
 // A set has its first lock and waits for the second. The first expires in an outage. No command
 // has run under it, so --wait goes on.
 func TestWaitForASetOutlastsAnOutage(t *testing.T) {
-	testsize.Slow(t)
 	long := testsize.Raced(10*time.Minute, time.Hour)
 	for name, c := range map[string]struct {
 		wait, outage, takes time.Duration

@@ -34,7 +34,6 @@ func TestStopOfTheJobDuringTheFork(t *testing.T) {
 // SIGSTOP cannot be blocked. It may stop the watchdog or the gate just as that leaves the
 // supervisor's group, and the SIGCONT for the group then misses it.
 func TestSIGSTOPOfTheJobDuringTheFork(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	if runtime.GOMAXPROCS(0) == 1 {
 		t.Skip("with one processor, no goroutine runs during a fork")
@@ -56,7 +55,6 @@ func TestSIGSTOPOfTheJobDuringTheFork(t *testing.T) {
 
 // A thread that has called PTRACE_TRACEME stays until its parent takes note of its end.
 func TestTracedThreadIsReaped(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {
@@ -78,7 +76,6 @@ func TestTracedThreadIsReaped(t *testing.T) {
 
 // A signal stops a command that has called PTRACE_TRACEME. That is not its end.
 func TestTracedCommandOutlivesASignal(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {
@@ -91,7 +88,6 @@ func TestTracedCommandOutlivesASignal(t *testing.T) {
 
 // While the supervisor takes note of a stop, the command may go on, and stop again as a traced one.
 func TestTrapRightAfterAStopIsNotMissed(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {

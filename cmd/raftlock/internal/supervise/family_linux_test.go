@@ -50,7 +50,6 @@ func endsWithoutFiles(t *testing.T, first, second string) *rig {
 // The table cannot be read any more when the command ends. The supervisor must not keep the
 // lock for ever.
 func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := endsWithoutFiles(t, "trap '' TERM; sleep 600 &", "exit 3")
 	r.died()
@@ -59,7 +58,6 @@ func TestUnreadableTableIsNotWaitedForForEver(t *testing.T) {
 // Only one SIGCHLD tells of a traced thread's end, and /proc may not show the thread then.
 // Here files are short. A list of threads also has gaps while other threads end.
 func TestTracedThreadIsReapedWithoutTheTable(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	self, err := os.Executable()
 	if err != nil {
@@ -70,7 +68,6 @@ func TestTracedThreadIsReapedWithoutTheTable(t *testing.T) {
 
 // Files are short now and then. A process whose line cannot be read has not ended for that.
 func TestShortageOfFilesHidesNobody(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := start(t, job{
 		Script: `timeout 600 sh -c 'trap "" TERM; : >ready; until [ -e done ]; do sleep 0.01; done' &
@@ -98,7 +95,6 @@ until [ -e go ]; do sleep 0.01; done`,
 // With thousands of processes, a read of the table takes longer than Guard. SIGKILL for the
 // group must not wait for it. Here the read lasts until the command has died.
 func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const short = 100 * time.Millisecond
 	t.Run("watchdog", func(t *testing.T) {
@@ -124,7 +120,6 @@ func TestSlowTableDoesNotPutOffSIGKILL(t *testing.T) {
 
 // A read of the table begins long before SIGTERM is due, and hangs. The other process cannot help.
 func TestEarlyReadDoesNotPutOffSIGKILL(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const short = 100 * time.Millisecond
 	j := job{TTL: 7 * short, Grace: short, Guard: short, NoTerminal: true, OwnMounts: true}
@@ -174,7 +169,6 @@ func TestEarlyReadDoesNotPutOffSIGKILL(t *testing.T) {
 // Both must go on taking orders, or a worker is ended although the lock was renewed.
 // The worker ignores SIGHUP: see TestHaltedGroupIsHaltedAgain.
 func TestNewEndsDoNotWaitForARead(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	script, undo := slowTable(t)
 	defer undo()
@@ -193,7 +187,6 @@ func TestNewEndsDoNotWaitForARead(t *testing.T) {
 // A killed supervisor closes its pipe first, and makes the group an orphan later. If the watchdog
 // stops the group in between, the kernel sends SIGHUP and SIGCONT. Here the test sends them.
 func TestHaltedGroupIsHaltedAgain(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	script, undo := slowTable(t)
 	defer undo()
@@ -227,7 +220,6 @@ func (r *rig) skipEnds() {
 // The watchdog stops the group if a read of the table lasts too long. The SIGTERM that follows
 // the read must not come with SIGCONT: another may have the lock by then.
 func TestLateSIGTERMContinuesNobody(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := start(t, job{Script: stubborn, TTL: long, NoTerminal: true})
 	group := r.command().pid
@@ -247,7 +239,6 @@ func TestLateSIGTERMContinuesNobody(t *testing.T) {
 // A read of the table begins before SIGKILL is due, and fails long after that. The watchdog has
 // only stopped the group by then, and must not go yet.
 func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	script, undo := slowTable(t)
 	defer undo()
@@ -334,7 +325,6 @@ func TestOrphanIsReapedWithoutTheTable(t *testing.T) {
 //
 // It is not parallel: nothing else may be started while this process starts a gate.
 func TestDaemonIsEndedIfTheWatchdogIsHeardLate(t *testing.T) {
-	testsize.Slow(t)
 	r := &rig{t: t, dir: t.TempDir()}
 	t.Chdir(r.dir)
 	if err := os.WriteFile("stubborn", []byte(stubborn), 0o600); err != nil {
@@ -371,7 +361,6 @@ func TestDaemonIsEndedIfTheWatchdogIsHeardLate(t *testing.T) {
 // Each process of a job starts the next and ends at once. So the job's group has no
 // leader, and the process table rarely shows one of them alive.
 func TestChainInAnotherGroupIsEnded(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	// After a failure, the removal of the directory ends the chain.
 	const script = "echo 'trap \"\" TERM; sh chain &' >chain\nbash -c 'set -m; sh chain & wait'\n"
@@ -426,7 +415,6 @@ func TestTargetsOfASignal(t *testing.T) {
 // A job has had its own group since before the last renewal. Later it starts a worker
 // and ends. With the supervisor dead, only that group leads to the worker.
 func TestOrphanInTheGroupOfAJob(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const worker = "cat >worker <<'END'\n" + stubborn + "END\n"
 	const inner = "echo 'echo $$ >job.tmp; mv job.tmp job; until test -e go; do sleep 0.1; done; sh worker &' >start\n"
@@ -598,7 +586,6 @@ END
 
 // With hidepid, the table lacks a process that is not dumpable. It must get its time after SIGTERM.
 func TestHiddenProcessOfTheGroupMayCleanUp(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	t.Run("left behind", func(t *testing.T) {
 		t.Parallel()
@@ -675,7 +662,6 @@ func (r *rig) pidIn(file string) (pid int) {
 // The outer supervisor is killed. Its watchdog ends the inner command too, though
 // that has a group of its own and loses its parent on the way.
 func TestLockWithinALock(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, script := range map[string]string{
 		"two locks":   "exec " + innerLock(t, stubborn),
@@ -698,7 +684,6 @@ func TestLockWithinALock(t *testing.T) {
 // The watchdog notes the command's descendants at each renewal. So it finds them when
 // their parents die together with the supervisor.
 func TestOrphansOfAKilledSupervisor(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	dog := &watcher{out: &lockedBuffer{}}
 	r := start(t, job{Script: "exec " + innerLock(t, stubborn), TTL: long})
@@ -755,7 +740,6 @@ func TestForeignProcessTable(t *testing.T) {
 // A family of which each member begets the next and ends at once is never seen
 // alive for long, and ended all the same.
 func TestChainIsEnded(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	// No shell function: dash ends that chain after 1000 calls. After a failure, the
 	// removal of the directory ends this one.
@@ -767,7 +751,6 @@ func TestChainIsEnded(t *testing.T) {
 // Run does not return while something of the command's group or jobs runs; a
 // daemon may.
 func TestLeftBehind(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, script := range map[string]string{
 		"willing":  "sleep 60 &",

@@ -11,13 +11,10 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // Shells, env and flock run a script without #! with /bin/sh. A foreign binary is no script.
 func TestScriptWithoutInterpreter(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for content, want := range map[string]outcome{
 		`test "$1" = -c && exit 7`: {Code: 7},
@@ -47,7 +44,6 @@ func TestCrashOfTheGateIsAnError(t *testing.T) {
 
 // A ^Z may stop the gate before it has become the command. The supervisor must go on with its work.
 func TestStoppedGateIsContinued(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for path, want := range map[string]outcome{
 		"/bin/sh":  {Code: 5},
@@ -66,7 +62,6 @@ func TestStoppedGateIsContinued(t *testing.T) {
 
 // An exec may take long, as on a network file system. The supervisor must go on with its work.
 func TestSlowExecIsSupervised(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, want := range []Reason{ByItself, LockLost} {
 		program, awaited := leasedProgram(t)
@@ -86,7 +81,6 @@ func TestSlowExecIsSupervised(t *testing.T) {
 // A signal during a slow exec reaches the gate. It must do there what it does to a command
 // that has just started.
 func TestSignalDuringASlowExec(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2} {
 		program, awaited := leasedProgram(t)
@@ -119,7 +113,6 @@ func leasedProgram(t *testing.T) (path string, awaited func() bool) {
 
 // This is the same promise without a race. The command must not inherit the blocked signals.
 func TestOnlyTheGateBlocksStops(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	blocked := func(file string) uint64 {
 		status, _ := os.ReadFile(file)
@@ -170,7 +163,6 @@ func TestGateCatchesNoSignalOfTheCommand(t *testing.T) {
 
 // On a busy machine, a signal is passed on to a gate that has not become the command yet.
 func TestSignalDuringASlowStartOfTheGate(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, sig := range []unix.Signal{unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2} {
 		r := start(t, job{Script: "exit 5", TTL: long, StopGate: true, NoTerminal: true})

@@ -6,14 +6,11 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // Many commands give up their cleanup at a second SIGTERM. While there is a watchdog,
 // the kernel must not send one for the supervisor's death.
 func TestKilledSupervisorBringsNoSecondSIGTERM(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, stopped := range []bool{false, true} {
 		r := start(t, job{Script: countsSIGTERM, TTL: long, Grace: time.Second, NoTerminal: true})
@@ -34,7 +31,6 @@ func TestKilledSupervisorBringsNoSecondSIGTERM(t *testing.T) {
 // The watchdog is stopped, so the supervisor sends SIGTERM. The watchdog then wakes up, finds
 // that it is due, and must not send another one.
 func TestWatchdogThatWakesUpSendsNoSecondSIGTERM(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := startReady(t, job{Script: countsSIGTERM, TTL: 6 * time.Second, Grace: 2 * time.Second, Guard: 100 * time.Millisecond, NoTerminal: true}, nil)
 	dog := r.watchdog()
@@ -51,7 +47,6 @@ func TestWatchdogThatWakesUpSendsNoSecondSIGTERM(t *testing.T) {
 // watchdog may hear each other late. Here they hear nothing. The second one has a group of
 // its own, so that its first signal shows.
 func TestCommandGetsOneSIGTERMAtTheEnd(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	ends := func(reason Reason) func(*supervisor) {
 		return func(s *supervisor) { s.begin(reason); s.stopKiller() }

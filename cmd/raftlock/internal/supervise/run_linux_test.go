@@ -332,7 +332,6 @@ func decapitated(t *testing.T) string {
 }
 
 func TestExitCodes(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for script, want := range map[string]int{
 		"exit 0": 0, "exit 1": 1, "exit 77": 77, "exit 255": 255,
@@ -371,7 +370,6 @@ func TestNotRun(t *testing.T) {
 
 // Renewed again and again, a command may take longer than one end.
 func TestExtended(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := start(t, job{Script: "sleep 5.2; say late", Renew: true})
 	if o := r.result(); o.Code != 0 || o.Reason != ByItself || !r.has("late") {
@@ -382,7 +380,6 @@ func TestExtended(t *testing.T) {
 // The four ways to be told that the time is over, for a command that goes at
 // SIGTERM, one that ignores it, one that is stopped, one with children.
 func TestEndedInTime(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	scripts := map[string]string{
 		"willing":  forever,
@@ -473,7 +470,6 @@ func TestBothAreKilled(t *testing.T) {
 // Nobody reads what the watchdog says, as when a pager is stopped: it does its
 // work all the same.
 func TestUnreadLog(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	_, log := fullPipe(t)
 	r := startReady(t, job{Script: "trap '' TERM\n" + forever, Renew: true}, log)
@@ -519,7 +515,6 @@ func TestSignals(t *testing.T) {
 
 // A stopped command takes no signal until it is continued, and would keep its lock for ever.
 func TestSignalEndsAStoppedCommand(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGHUP} {
 		r := start(t, job{Script: "trap 'exit 42' TERM HUP\necho $$ >command\nsay ready\nkill -STOP $$", TTL: long, NoTerminal: true})
@@ -548,7 +543,6 @@ func TestSignalReachesACommandThatLeftItsGroup(t *testing.T) {
 
 // Orphans are reaped while the command runs.
 func TestOrphansAreReaped(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	script := "sh -c 'sh -c \"echo \\$\\$ >orphan; exec sleep 0.3\" &'\n"
 	r := start(t, job{Script: script + "say ready\nuntil test -e go; do sleep 0.1; done\n", TTL: long})

@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // A command may use up a limit on tasks, such as TasksMax of systemd. A Go program that
@@ -167,7 +165,6 @@ func TestWatchdogKeepsItsCollector(t *testing.T) {
 // The watchdog is paused over an end, and a new end waits in its pipe. When it wakes up, it
 // may notice the time first. It must not end a command whose lock was renewed.
 func TestPausedWatchdogReadsNewEndsFirst(t *testing.T) {
-	testsize.Slow(t)
 	dog := armedWatchdog(t)
 	pid := dog.cmd.Process.Pid
 	for range 10 {
@@ -210,7 +207,6 @@ func byHand(t *testing.T, orders *os.File, said chan string) *supervisor {
 // A watchdog was stopped until its pipe was full. Only the supervisor can end the command
 // then, so it must not wait for room beyond the end.
 func TestFullPipeDoesNotPutOffTheEnd(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	_, orders := fullPipe(t)
 	s := byHand(t, orders, make(chan string))
@@ -291,7 +287,6 @@ func (u *untilSignal) Write(line []byte) (int, error) {
 // SIGKILL becomes due while a look reads the table. The next look must follow at once: a
 // pause would use up much of a short Guard. Only after the signal is there one.
 func TestSIGKILLThatBecomesDueDuringALookIsNotPutOff(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := byHand(t, nil, nil)
 	s.events, s.stopping = make(chan unix.Signal), true
@@ -392,7 +387,6 @@ func TestSlowWatchdogIsWaitedFor(t *testing.T) {
 
 // The supervisor hears no signal while it waits, and its lock is renewed.
 func TestWatchdogThatHangsAtItsStartIsAFailure(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	s := startingByHand(t, make(chan string))
 	s.end = Now().Add(30 * time.Second)
@@ -404,7 +398,6 @@ func TestWatchdogThatHangsAtItsStartIsAFailure(t *testing.T) {
 // The command has died of the watchdog's SIGTERM, and a daemon has not. The watchdog must stay:
 // the supervisor may be stopped or killed before SIGKILL is due.
 func TestWatchdogStaysForTheDaemonsOfACommandThatItHasEnded(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	for name, late := range map[string]func(*supervisor){
 		"the watchdog is not heard yet": func(*supervisor) {},
@@ -440,7 +433,6 @@ func TestWatchdogStaysForTheDaemonsOfACommandThatItHasEnded(t *testing.T) {
 
 // A watchdog that is stopped does nothing; then the supervisor does it.
 func TestStoppedWatchdog(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := startReady(t, job{Script: "trap '' TERM\n" + forever}, nil)
 	dog := r.watchdog()
@@ -459,7 +451,6 @@ func TestStoppedWatchdog(t *testing.T) {
 
 // What ends a process, or stops it, passes a watchdog by.
 func TestWatchdogIsDeaf(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := start(t, job{Script: "say ready\nuntil test -e go; do sleep 0.1; done\n", TTL: long})
 	r.hears("ready")
@@ -477,7 +468,6 @@ func TestWatchdogIsDeaf(t *testing.T) {
 // A process that is born while the table is read may be missing in it. The watchdog
 // must end it before it stops watching.
 func TestWatchdogEndsWhomTheTableLacks(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	r := start(t, job{Script: "trap '' TERM\necho $$ >pid.tmp && mv pid.tmp ready\nexec sleep 45", TTL: long})
 	r.hears("ready")
@@ -506,7 +496,6 @@ func TestWatchdogEndsWhomTheTableLacks(t *testing.T) {
 
 // Once a group is empty, the system may give its number to strangers at any time.
 func TestWatchdogForgetsEmptyGroups(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	const script = "echo $$ >command\nbash -c 'set -m; sleep 45 & echo $! >job; echo >ready; wait'"
 	r := start(t, job{Script: script, TTL: long})
@@ -541,7 +530,6 @@ func TestWatchdogForgetsEmptyGroups(t *testing.T) {
 
 // The command has ended, and the table lacks a process of its group. That gets SIGTERM first, too.
 func TestWatchdogAsksWhomTheTableLacks(t *testing.T) {
-	testsize.Slow(t)
 	t.Parallel()
 	command, rest := exec.Command("true"), exec.Command("sleep", "45")
 	command.SysProcAttr = &unix.SysProcAttr{Setpgid: true}

@@ -81,7 +81,7 @@ race-long: ## run every test under the race detector (LONGPKGS=packages)
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
-	$(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
+	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
 
 .PHONY: newest-grpc
 newest-grpc: ## test the servers, the clients and the limits on memory with the newest grpc-go
@@ -221,7 +221,7 @@ fuzz: ## run the fuzz targets (FUZZ=regexp), four at a time, for FUZZTIME each (
 
 .PHONY: sim
 sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the whole stack
-	scripts/sim.sh '$(SEEDS)' '$(FIRST)'
+	scripts/sim.sh '$(SEEDS)'
 
 .PHONY: torture
 torture: ## torment clusters of processes for DURATION (10m)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestMatch(t *testing.T) {
@@ -424,8 +425,9 @@ func TestHoldTimeOf(t *testing.T) {
 			t.Errorf("%d µs: %d", us, got)
 		}
 	}
+	random := testsize.Rand(t)
 	for range 10_000 {
-		us := rand.Int64() >> rand.IntN(62)
+		us := random.Int64() >> random.IntN(62)
 		got, want := holdTimeOf(us).span(), command.Span(min(max(us, 2), int64(command.Never)/1000)*1000)
 		if us < 1<<60 && (got > want || got < want/5*4) {
 			t.Fatalf("%d µs: %d", us, got)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 
 	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func nothing() error { return nil }
@@ -245,8 +246,9 @@ func testForget(t *testing.T) {
 // nobody is refused without a reason.
 func TestAcceptedTokensNeverFall(t *testing.T) {
 	const writers, writes, resources = 16, 200, 3
+	seeds := testsize.Rand(t)
 	for range 10 {
-		seed := rand.Uint64()
+		seed := seeds.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			var g fence.Guard
 			var accepted [resources][]int64 // unguarded: the race detector sees actions that are not one
@@ -292,8 +294,9 @@ func TestAcceptedTokensNeverFall(t *testing.T) {
 
 // TestGuardAgreesWithATwin holds a guard of one caller to the plain rule.
 func TestGuardAgreesWithATwin(t *testing.T) {
+	seeds := testsize.Rand(t)
 	for range 20 {
-		seed := rand.Uint64()
+		seed := seeds.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			var g fence.Guard

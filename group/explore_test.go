@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -85,7 +86,7 @@ func TestExploreSpread(t *testing.T) {
 				s.Run(4, func(ctx context.Context, p *testcluster.Process) error {
 					return Spread(ctx, p.Client(), "g", items, l.work(p), WithID(p.Name()), opts[p.Index()%len(opts)])
 				})
-			}, testcluster.WithSeeds(uint64(number("RAFTLOCK_SIM_FIRST", 1)), number("RAFTLOCK_SIM_SEEDS", 1)), testcluster.WithDuration(90*time.Second))
+			}, testcluster.WithSeeds(testsize.FirstSeed(), number("RAFTLOCK_SIM_SEEDS", 1)), testcluster.WithDuration(90*time.Second))
 		})
 	}
 }

@@ -29,8 +29,9 @@ func bubble(t *testing.T, test func(t *testing.T, c *testcluster.Cluster)) {
 // What clients of a real cluster see while leaders crash and are cut off breaks no
 // rule, is not thin, and says the same after it was written and read.
 func TestRealCluster(t *testing.T) {
+	seeds := testsize.Rand(t)
 	for range testsize.Raced(1, 3) {
-		seed := rand.Uint64()
+		seed := seeds.Uint64()
 		t.Logf("seed %d", seed)
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) { record(t, c, seed) })
 	}

@@ -1,15 +1,17 @@
 #!/usr/bin/env bash
-# Usage: sim.sh SEEDS [FIRST]
+# Usage: sim.sh SEEDS
 # Simulates SEEDS clusters of replicas, in two halves at once, and a tenth as many of the whole
 # stack, with and without Join. A fortieth as many have Readmit, and as many run package group.
-# The replicas' seeds begin at FIRST, or are random.
+# The seeds begin at RAFTLOCK_TEST_SEED, or at 1.
 # With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour: three hours in all.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"
 
-seeds=$1 first=${2:-}
+seeds=$1 first=${RAFTLOCK_TEST_SEED:-1}
 half=$(((seeds + 1) / 2))
+second=$((first + half))
+[[ -z ${RAFTLOCK_SIM_FOR:-} ]] || second=$((first + 2 ** 32)) # the first half goes on past its count
 timeout=$((10 + seeds / 100))m # ends a run that hangs, and shows its seed
 [[ -z ${RAFTLOCK_SIM_FOR:-} ]] || timeout=0
 
@@ -33,11 +35,11 @@ rm -f bin/sim-*.log
 "$GO" test -c -o bin/group.test ./group
 
 status=0
-RAFTLOCK_SIM_SEED=${first:+$((first + half))} simulate 2 bin/replicas.test "$half" '^TestSimulation' &
-RAFTLOCK_SIM_FIRST=${first:-$RANDOM$RANDOM} simulate group bin/group.test $(((seeds + 39) / 40)) '^TestSimulation$' || status=1
+RAFTLOCK_SIM_SEED=$second simulate 2 bin/replicas.test "$half" '^TestSimulation' &
+simulate group bin/group.test $(((seeds + 39) / 40)) '^TestSimulation$' || status=1
 simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
 simulate readmit bin/stack.test $(((seeds + 39) / 40)) '^TestSimulationWithReadmit$' || status=1
 RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
-RAFTLOCK_SIM_FIRST=${first:-$RANDOM$RANDOM} simulate join bin/join.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
+simulate join bin/join.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
 wait $! || status=1
 exit "$status"

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -109,7 +110,7 @@ func TestCheckThin(t *testing.T) {
 // What clients of a real cluster see while its leaders fail is explained, from
 // standard input too, and as JSON.
 func TestCheckRealCluster(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testsize.Seed(t)
 	var h *history.History
 	synctest.Test(t, func(t *testing.T) { h = recordFailovers(t, testcluster.New(t, 3), seed) })
 	name := written(t, h)

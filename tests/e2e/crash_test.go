@@ -14,14 +14,14 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-var seedFlag = flag.Uint64("e2e.seed", 0, "what the moments of the crashes are drawn from; 0 = a new one")
+var seedFlag = flag.Uint64("e2e.seed", 0, "what the moments of the crashes are drawn from; 0 = derive it from RAFTLOCK_TEST_SEED")
 
 // dice prints what it takes to draw the same again: also how long it goes on, since a
 // short run has fewer tests, and ends before most is drawn.
 func dice(t *testing.T) *rand.Rand {
 	seed := *seedFlag
 	if seed == 0 {
-		seed = rand.Uint64()
+		seed = testsize.Seed(t)
 	}
 	length := ""
 	if *tortureFlag > 0 {

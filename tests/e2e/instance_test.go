@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // instanceTTL is that of an instance's locks.
@@ -56,6 +57,7 @@ func (in *instance) lead(ctx context.Context, token int64) error {
 }
 
 func (in *instance) runJobs(job int64) {
+	random := rand.New(rand.NewPCG(testsize.FirstSeed(), uint64(job)))
 	for {
 		var work context.Context
 		ran, err := client.Once(context.Background(), in.locks, fmt.Sprint("job-", job), longTTL, func(ctx context.Context, _ int64) error {
@@ -63,7 +65,7 @@ func (in *instance) runJobs(job int64) {
 			if now := bootNow(); ctx.Err() == nil {
 				in.note(now, "begins", job)
 			}
-			<-time.After(rand.N(100 * time.Millisecond))
+			<-time.After(time.Duration(random.Int64N(int64(100 * time.Millisecond))))
 			if ctx.Err() == nil {
 				in.note(bootNow(), "succeeds", job)
 			}

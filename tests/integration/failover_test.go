@@ -330,7 +330,7 @@ func TestReadsAreLinearizable(t *testing.T) {
 // before, in the midst of every fault.
 func TestReadsDuringFaults(t *testing.T) {
 	costly(t)
-	seed := rand.Uint64()
+	seed := testsize.Seed(t)
 	t.Logf("seed %d", seed)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		var newest atomic.Int64 // the token of the last grant that was acknowledged
@@ -415,8 +415,9 @@ func faults(c *testcluster.Cluster, seed uint64, n, size int) {
 // answered, and nothing that was acknowledged is lost.
 func TestMutualExclusionDuringFaults(t *testing.T) {
 	costly(t)
+	seeds := testsize.Rand(t)
 	for range testsize.Pick(1, 6) {
-		seed := rand.Uint64()
+		seed := seeds.Uint64()
 		t.Logf("seed %d", seed)
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) { exclude(t, c, seed) })
 	}
@@ -635,9 +636,10 @@ func TestLeaderKills(t *testing.T) {
 // cases, which is 0.8 s by default. The others are those of split votes.
 func TestNextGrantAfterACrash(t *testing.T) {
 	var waited []time.Duration
+	random := testsize.Rand(t)
 	for range testsize.Pick(60, 200) {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-			time.Sleep(time.Second + time.Duration(rand.Int64N(int64(10*tick)))) // at any point between beats
+			time.Sleep(time.Second + time.Duration(random.Int64N(int64(10*tick)))) // at any point between beats
 			cl := c.ClientOn(follower(c))
 			begun := time.Now()
 			c.CrashLeader()

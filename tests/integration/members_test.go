@@ -883,8 +883,9 @@ func TestLastVoterServesTheReadsThatWait(t *testing.T) {
 // compares the tables and the members at the end.
 func TestChangesAtRandom(t *testing.T) {
 	costly(t)
+	seeds := testsize.Rand(t)
 	for range testsize.Pick(2, 8) {
-		seed := rand.Uint64()
+		seed := seeds.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {

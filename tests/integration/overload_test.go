@@ -144,10 +144,11 @@ type storm struct {
 func (s *storm) call(ctx context.Context, t *testing.T, cl client.Client, i int) {
 	heavy := map[string]string{"k": strings.Repeat("v", 256)}
 	id := fmt.Sprint("caller", i)
+	random := rand.New(rand.NewPCG(testsize.FirstSeed(), uint64(i)))
 	for n := 0; ctx.Err() == nil && n < testsize.Pick(testsize.Raced(2, 5), 20); n++ {
-		call, cancel := context.WithTimeout(ctx, time.Duration(50+rand.IntN(500))*time.Millisecond)
+		call, cancel := context.WithTimeout(ctx, time.Duration(50+random.IntN(500))*time.Millisecond)
 		req := &client.AcquireRequest{
-			LockID: fmt.Sprint("storm", rand.IntN(20)), ClientID: id, RequestID: fmt.Sprint(n), Wait: i%2 == 0, Metadata: heavy, TTL: time.Minute,
+			LockID: fmt.Sprint("storm", random.IntN(20)), ClientID: id, RequestID: fmt.Sprint(n), Wait: i%2 == 0, Metadata: heavy, TTL: time.Minute,
 		}
 		var err error
 		switch {

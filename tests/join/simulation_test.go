@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -28,10 +29,10 @@ func number(variable string, usual int) int {
 // A seed chooses the faults. The order of goroutines, and the ids, differ from run to run.
 func TestSimulation(t *testing.T) {
 	for i := range number("RAFTLOCK_SIM_SEEDS", 2) {
-		seed := number("RAFTLOCK_SIM_FIRST", 1) + i
-		t.Run(fmt.Sprint("RAFTLOCK_SIM_FIRST=", seed), func(t *testing.T) {
+		seed := testsize.FirstSeed() + uint64(i)
+		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { simulate(t, rand.New(rand.NewPCG(uint64(seed), 0))) })
+			synctest.Test(t, func(t *testing.T) { simulate(t, rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }

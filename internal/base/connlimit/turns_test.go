@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // greeted returns a handshake to which its client has sent a byte, and the client's end.
@@ -66,8 +68,9 @@ func crowdGetsThrough(t *testing.T, hosts int) {
 			c, end := crowd{turns: NewTurns(), costly: costly, cost: cost}, time.Now().Add(3*clients*cost)
 			var connected atomic.Int32
 			for client := range clients {
+				random := rand.New(rand.NewPCG(testsize.FirstSeed(), uint64(client)))
 				c.all.Go(func() {
-					for ; time.Now().Before(end); time.Sleep(rand.N(backoff)) {
+					for ; time.Now().Before(end); time.Sleep(time.Duration(random.Int64N(int64(backoff)))) {
 						if c.connect(byte(client % hosts)) {
 							connected.Add(1)
 							return

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -27,11 +28,12 @@ func TestEachCallGetsItsOwnReply(t *testing.T) {
 		s := l.open()
 		var callers sync.WaitGroup
 		for caller := range int64(200) {
+			random := rand.New(rand.NewPCG(testsize.FirstSeed(), uint64(caller)))
 			callers.Go(func() {
 				for i := range int64(20) {
 					ctx, cancel := context.WithCancel(t.Context())
 
-					if rand.IntN(3) == 0 {
+					if random.IntN(3) == 0 {
 						go cancel()
 					}
 					version := 100*caller + i

@@ -59,6 +59,7 @@ func WithTick(d time.Duration) testcluster.Option {
 // except in a long run, or WithoutRest: idle heartbeats are what a test spends most on.
 func Bubble(t *testing.T, size int, test func(t *testing.T, c *testcluster.Cluster), opts ...testcluster.Option) {
 	t.Helper()
+	opts = append([]testcluster.Option{testcluster.WithSeed(testsize.Seed(t))}, opts...)
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, size, testsize.Pick(opts, append(slices.Clip(opts), WithoutRest()))...)
 		for i := range size {

@@ -1,4 +1,4 @@
-// Package testsize tells a test how much work it should do.
+// Package testsize tells a test how much work it should do, and with which seeds.
 //
 // One variable chooses the size of a run. By default, tests do a few rounds. With
 // RAFTLOCK_LONG=1 ("make long") they do all their rounds, and the tests whose names begin
@@ -12,7 +12,6 @@ package testsize
 
 import (
 	"flag"
-	"math/rand/v2"
 	"os"
 	"runtime/debug"
 	"strconv"
@@ -107,13 +106,4 @@ func MemoryDir(tb testing.TB) string {
 		}
 	})
 	return dir
-}
-
-// FirstSeed is where a simulation begins to count its seeds: RAFTLOCK_SIM_FIRST if that is
-// a number, and a random one otherwise.
-func FirstSeed() uint64 {
-	if seed, err := strconv.ParseUint(os.Getenv("RAFTLOCK_SIM_FIRST"), 10, 64); err == nil {
-		return seed
-	}
-	return rand.Uint64()
 }

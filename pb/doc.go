@@ -5,6 +5,7 @@
 //   - members.proto defines raftlock.Members, for membership changes.
 //   - stream.proto defines raftlock.Calls, which multiplexes many calls on one stream.
 //   - discovery.proto defines raftlock.Discovery, which reports the voters' addresses.
+//   - diagnostics.proto defines raftlock.Diagnostics, for contention, lost locks and deadlocks.
 //
 // The protocol stays backward compatible. No field is ever renumbered, renamed, retyped or given
 // another meaning, and new fields in raftlock.proto get numbers from 100 up. Tests pin every

@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/monitor"
 	"github.com/raftlock/raftlock/internal/serve/watchlog"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -42,6 +43,9 @@ import (
 //	matcher      1 while patterns are watched      internal/serve/watchlog
 //	withdrawal   1 per call that was given up      internal/serve/localclient
 //	survey       1 per member, for a status        internal/serve/localclient
+//	reporter     1 while a nested call waits long  internal/call/diagnostics
+//	monitor      1 while it has reports, and 1     internal/serve/monitor
+//	             per message that is under way
 type Node struct {
 	cfg       Config
 	life      *lifetime.Lifetime
@@ -51,6 +55,7 @@ type Node struct {
 	local     *localclient.Member
 	watchers  *watchlog.Log
 	recorder  *observe.Recorder
+	monitor   *monitor.Monitor
 
 	storedTerm uint64 // what the storage had at Open
 
@@ -114,6 +119,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot, Stored: found.Committed(),
 		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
+		Diagnose:        func(request []byte) ([]byte, error) { return n.monitor.Receive(request) },
 		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit, Manager: manager,
 	}
 	if cfg.Transport != nil {
@@ -123,12 +129,15 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	if managed {
 		manager.Attach(n.loop, start)
 	}
+	n.monitor = monitor.New(monitor.Config{
+		Name: cfg.Name, Life: n.life, Loop: n.loop, Recorder: n.recorder, Leader: n.peers.Leader, Send: n.peers.SendDiagnostics,
+	})
 	n.watchers = watchlog.New(n.life, cfg.Limits.Pending, match)
 	n.local = localclient.New(localclient.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
-		ElectionTimeout: network.ElectionTimeout,
+		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor,
 	})
 	if misfit := found.CheckNames(boot); misfit != nil {
 		excuses := func(answer *bootstrap.Hello) bool { return start.Excuses(found, answer) }

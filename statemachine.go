@@ -80,7 +80,7 @@ type table struct {
 	changed []string
 	wanted  []int64
 	endings []fsm.End
-	waits   []int64
+	waits   []fsm.Wait
 	work    openLock // the lock of the command or end at hand
 }
 
@@ -170,12 +170,13 @@ func (t *table) begin(e *command.Entry) {
 	t.format, t.wall, t.bounds = e.Format, e.Wall, e.Bounds
 	t.expired, t.granted, t.ended, t.heldFor = 0, 0, 0, 0
 	clear(t.endings)
+	clear(t.waits)
 	t.endings, t.waits = t.endings[:0], t.waits[:0]
 	if cap(t.results) > keep {
 		t.results = nil
 	}
 	if cap(t.events) > keep {
-		t.events = nil
+		t.events, t.waits = nil, nil
 	}
 	if cap(t.changed) > keep {
 		t.changed = nil

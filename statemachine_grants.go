@@ -162,7 +162,10 @@ func (t *table) expire(l *openLock, g *lockRecord, due command.Time) (promoted i
 // endGrant ends a grant and serves the queue. It returns how many waiters got the lock.
 func (t *table) endGrant(l *openLock, g *lockRecord, how fsm.EndKind, due command.Time) (promoted int) {
 	held := max(0, t.wall-g.since) // by two leaders' wall clocks, perhaps: it is for people
-	t.endings = append(t.endings, fsm.End{Lock: l.id, Owner: g.owner, Token: g.version, Held: held, How: how})
+	t.endings = append(t.endings, fsm.End{
+		Lock: l.id, Owner: g.owner, Token: g.version, Held: held, How: how,
+		Unclaimed: g.flags&lockUnclaimed != 0, AwaitedShare: l.waiters > 0 && l.shared(),
+	})
 	t.ended++
 	t.heldFor += held
 	l.usual = l.usual.after(held)
@@ -242,7 +245,6 @@ func (t *table) serve(l *openLock, due command.Time) (promoted int) {
 
 // promote makes a waiter a holder.
 func (t *table) promote(l *openLock, w *waiter) {
-	t.waits = append(t.waits, max(0, t.wall-w.joined))
 	g := grant{id: w.identity(), end: t.at.Plus(w.ttl), terms: w.terms}
 	if w.flags&waiterRetried != 0 {
 		g.flags = lockRetried

@@ -177,7 +177,7 @@ func (v *tableView) DescribePart(lock command.Lock, shown func(client string) bo
 		if g.end <= v.at || shown != nil && !shown(g.owner) {
 			return true
 		}
-		h := fsm.Holder{Client: g.owner, Version: g.version, End: g.end, Acquired: g.since, Metadata: g.terms.pairs(), Share: g.terms.wants()}
+		h := holderOf(&g)
 		if room -= holderSize(&h); room < 0 && len(listed.Grants) > 0 {
 			return false
 		}
@@ -189,6 +189,22 @@ func (v *tableView) DescribePart(lock command.Lock, shown func(client string) bo
 
 // Waiters lists a lock's queue in its order.
 func (v *tableView) Waiters(id string) []fsm.Waiter { return v.queue.views(id) }
+
+// Holders implements fsm.View.
+func (v *tableView) Holders(id string) (holders []fsm.Holder) {
+	l, _ := v.locks.get(id)
+	v.shares.all(&l, func(g lockRecord) bool {
+		if g.held() && g.end > v.at {
+			holders = append(holders, holderOf(&g))
+		}
+		return true
+	})
+	return holders
+}
+
+func holderOf(g *lockRecord) fsm.Holder {
+	return fsm.Holder{Client: g.owner, Version: g.version, End: g.end, Acquired: g.since, Metadata: g.terms.pairs(), Share: g.terms.wants()}
+}
 
 // OldestWaiter implements fsm.View.
 func (v *tableView) OldestWaiter(except string) (joined int64, ok bool) {

@@ -369,6 +369,7 @@ func (t *table) leave(l *openLock, w *waiter, kind fsm.EventKind) {
 		t.remember(l.id, w.identity(), denial{code: pb.ErrorCode_TIMEOUT})
 	}
 	t.events = append(t.events, fsm.Event{Kind: kind, Waiter: w.number, ID: w.identity()})
+	t.waits = append(t.waits, fsm.Wait{Waited: max(0, t.wall-w.joined), Metadata: w.terms.pairs()})
 }
 
 func (t *table) countWaiter(l *openLock, by int32) {

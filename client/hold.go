@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 // HoldOption adjusts what Hold and Do ask for.
@@ -178,7 +179,7 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	case len(o.and) > 0 && o.req.Limit != 0:
 		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot go with And: the locks of a set are held alone")
 	case o.req.ClientID == "":
-		o.req.ClientID = processID() + rand.Text()[:randomChars]
+		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], diagnostics.InstanceName(c))
 	}
 	o.req.TTL = o.ttl
 	return o, nil

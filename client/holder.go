@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/lease"
-	"github.com/raftlock/raftlock/metrics"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -67,6 +67,8 @@ type holder struct {
 		outcome error // of the release that settled it
 		unheard bool  // if eager: a renewal had an unknown outcome
 
+		diagnosis *pb.Loss // why it has run out; nil if that is not known
+
 		hooks list.List       // of context.CancelCauseFunc; see onEnd
 		life  context.Context // nil unless life was called
 		slept chan struct{}   // one slot, never closed; nil unless sleeps was called
@@ -83,14 +85,14 @@ func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
 	l.mu.Lock()
 	wasHeld := l.mu.over == nil
 	l.stepLocked(event)
-	over := l.mu.over
+	over, diagnosis := l.mu.over, l.mu.diagnosis
 	l.mu.Unlock()
 	if over == nil {
 		return nil
 	}
 	l.runHooks(over)
 	if wasHeld && over != errReleased {
-		l.countLoss()
+		l.reportLoss(diagnosis)
 	}
 	return over
 }
@@ -113,7 +115,8 @@ func (l *holder) stepLocked(event func(s *lease.State, now clock.Mark)) {
 
 func (l *holder) noteExpiry() {
 	if l.mu.state.Phase > lease.Held && l.mu.over == nil {
-		l.endLocked(expiredAfter(l.mu.failure))
+		l.mu.diagnosis = l.diagnose()
+		l.endLocked(expiredAfter(l.mu.diagnosis, l.mu.failure))
 	}
 }
 
@@ -189,15 +192,6 @@ func (l *holder) runHooks(cause error) {
 	}
 }
 
-// expiredAfter adds the last renewal's failure to errExpired. It adds only the text:
-// errors.Is must not take a lost lock for a failure that may pass.
-func expiredAfter(failure error) error {
-	if failure == nil {
-		return errExpired
-	}
-	return fmt.Errorf("%w; the last renewal failed: %v", errExpired, failure)
-}
-
 // sleeps gets a token when a look finds that the machine has slept. It is for a renewer
 // that has a timer of its own.
 func (l *holder) sleeps() <-chan struct{} {
@@ -270,13 +264,5 @@ func (l *holder) endLocked(cause error) {
 	}
 	if l.mu.unheard && errors.Is(cause, errExpired) {
 		l.discardAt(l.mu.state.ExpiresAt)
-	}
-}
-
-func (l *holder) countLoss() {
-	if counter, ok := l.client.(metrics.LossCounter); ok {
-		counter.CountLostLock()
-	} else if l.host != nil {
-		l.host.CountLostLock()
 	}
 }

@@ -236,7 +236,8 @@ func TestLeadWithoutACluster(t *testing.T) {
 		in.works().result <- nil
 		equal(t, "the result", in.returns(), nil)
 		equal(t, "the number of warnings in 150 s", strings.Count(log.String(), `level=WARN msg="cannot reach the cluster`), 3)
-		equal(t, "the number of lines that name the lock", strings.Count(log.String(), " lock=a "), 3)
+		equal(t, "the number of lines about the loss", strings.Count(log.String(), "has lost a lock"), 1)
+		equal(t, "the number of lines that name the lock", strings.Count(log.String(), " lock=a "), 4)
 	})
 }
 

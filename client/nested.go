@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 // nestedAfter is how long a call waits for a lock of its own context before it warns. It may get the
@@ -48,4 +49,25 @@ func (l *holder) watchNested(ctx context.Context, waits bool) func(error) error 
 		}
 		return fmt.Errorf("%w; %w", err, callctx.ErrNested)
 	}
+}
+
+// scope is the diagnostics.Scope of some leases, inside the holds of another context.
+type scope struct {
+	set   holderSet
+	outer context.Context
+}
+
+// Holds implements diagnostics.Scope.
+func (s scope) Holds() (holds []diagnostics.Hold) {
+	for _, l := range s.set {
+		if l.look() == nil {
+			holds = append(holds, diagnostics.Hold{Client: l.clientID, Token: l.version})
+		}
+	}
+	return append(holds, diagnostics.HoldsOf(s.outer)...)
+}
+
+// around returns the context in which a set that is not complete waits for its next lock.
+func (s holderSet) around(ctx context.Context) context.Context {
+	return context.WithValue(ctx, diagnostics.ScopeKey{}, scope{s, ctx})
 }

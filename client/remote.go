@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -25,6 +26,7 @@ type remote struct {
 	metrics        *counters // nil when off
 	releases       callctx.Releases
 	listeners      sync.Map
+	reporter       *diagnostics.Reporter
 }
 
 var _ grpcclient.Steering = (*remote)(nil)
@@ -45,6 +47,7 @@ func newRemote(cfg Config, stream bool) (*remote, error) {
 	if c.Client, err = grpcclient.New(network); err != nil {
 		return nil, err
 	}
+	c.reporter = c.NewReporter(cfg.Logger)
 	c.SetRetryPolicy(cfg.RetryPolicy)
 	return c, nil
 }
@@ -88,6 +91,9 @@ func (c *remote) count(op string, f *failure.Failure) *failure.Failure {
 
 // Logger implements callctx.Host.
 func (c *remote) Logger() *slog.Logger { return c.logger }
+
+// Reporter implements callctx.Host.
+func (c *remote) Reporter() *diagnostics.Reporter { return c.reporter }
 
 // Listeners implements callctx.Host.
 func (c *remote) Listeners() *sync.Map { return &c.listeners }

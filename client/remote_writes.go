@@ -53,6 +53,9 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 		return c.count(op, failure.Withdrawn)
 	}
 	defer c.Withdrawals.Finish(&call)
+	if req.Wait {
+		defer c.reporter.Track(ctx, req.LockID, req.ClientID, req.RequestID)()
+	}
 	f := c.callLock(ctx, op, checkAcquire(req), &grpcclient.LockRequest{Request: callstream.Request{
 		Kind: callstream.Acquire, LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID, Asker: call.Asker, Attempt: req.Attempt,
 		TTL: req.TTL, Wait: req.Wait, WaitTimeout: req.WaitTimeout,

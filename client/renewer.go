@@ -225,7 +225,7 @@ func (r *autoRenewer) pause(interval time.Duration) time.Duration {
 // it keeps only the text: a caller would take it for the end of its own context.
 func asLoss(err error) error {
 	if wasCancelled(err) {
-		return expiredAfter(err)
+		return expiredAfter(nil, err)
 	}
 	if errors.Is(err, ErrLockLost) {
 		return err

@@ -54,7 +54,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	var err error
 	for _, name := range slices.Compact(names) {
 		var l *holder
-		set.guard(func() { l, err = o.about(name).take(wait, c, begun) })
+		set.guard(func() { l, err = o.about(name).take(set.around(wait), c, begun) })
 		if err != nil {
 			return set, o.giveUp(ctx, set, begun, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 // workContext is the context of work under a lock. Whoever asks it looks at the
@@ -33,13 +34,21 @@ func outerWork(parent context.Context) *workContext {
 }
 
 func (c *workContext) Value(key any) any {
-	if key == (workKey{}) {
+	if key == (workKey{}) || key == (diagnostics.ScopeKey{}) {
 		return c
 	}
 	if key == (callctx.ReleasesKey{}) && len(c.set) > 0 {
 		return c.set[0].releases()
 	}
 	return c.Context.Value(key)
+}
+
+// Holds implements diagnostics.Scope. A piece of work under Bind can be over while its hold goes on.
+func (c *workContext) Holds() []diagnostics.Hold {
+	if c.whole != nil && c.Context.Err() != nil {
+		return diagnostics.HoldsOf(c.Context)
+	}
+	return scope{c.set, c.Context}.Holds()
 }
 
 func (c *workContext) look() {

@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: "Somebody has been waiting for a lock for more than five minutes."
 
+      - alert: RaftlockDeadlock
+        expr: max by (job) (max_over_time(raftlock_deadlocks[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Holders of locks wait for each other. The status page and raftlock top name them."
+
       - alert: RaftlockQueuesGrow
         expr: max by (job) (raftlock_waiters > 20 and deriv(raftlock_waiters[5m]) > 0)
         for: 5m

@@ -189,6 +189,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'raftlock_deadlocks{job="raftlock", instance="n1"}', values: 0 0 0 1 0x6}
+      - {series: 'raftlock_deadlocks{job="raftlock", instance="n2"}', values: 0x10}
+    alert_rule_test:
+      - {alertname: RaftlockDeadlock, eval_time: 2m}
+      - alertname: RaftlockDeadlock
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "Holders of locks wait for each other. The status page and raftlock top name them."}
+      - {alertname: RaftlockDeadlock, eval_time: 7m}
+
+  - interval: 1m
+    input_series:
       - {series: 'raftlock_waiters{job="raftlock", instance="n1"}', values: 50x15 60+10x15}
     alert_rule_test:
       - {alertname: RaftlockQueuesGrow, eval_time: 14m}

@@ -157,6 +157,15 @@ func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
 	}
 }
 
+// RegisterDiagnostics adds the service raftlock.Diagnostics to the server of RegisterService. Without it,
+// the clients of that server cannot report nested waits or lost locks, and the command shows no history
+// there. Its answers name locks and holders, so your interceptors must guard it like raftlock.RaftLock.
+func (m *Member) RegisterDiagnostics(registrar grpc.ServiceRegistrar) {
+	if m.core.listens() {
+		m.service.RegisterDiagnostics(registrar)
+	}
+}
+
 // HealthHandler answers HTTP requests with status 200 when this member can serve
 // now, otherwise with 503, and the reason as text. An instance that is no member
 // asks a member at most every 200 ms, and repeats that answer meanwhile.

@@ -74,6 +74,7 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	synctest.Test(t, s.playGroup)
 	synctest.Test(t, s.playOverload)
 	synctest.Test(t, s.playReadmission)
+	synctest.Test(t, s.playDeadlock)
 	s.playNetwork(t)
 	s.playJoin(t)
 	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
@@ -171,6 +172,18 @@ func (s *scrapes) playOverload(t *testing.T) {
 		time.Sleep(5 * time.Second)
 	}
 	s.scrape(t, "overloaded", prommetrics.NewMember(cluster.Node(0)), prommetrics.New(remote.GetMetrics()))
+}
+
+// playDeadlock lets a holder wait for its own lock.
+func (s *scrapes) playDeadlock(t *testing.T) {
+	node := testcluster.New(t, 1).Node(0)
+	s.scrape(t, "deadlocked", prommetrics.NewMember(node))
+	wantError(t, "the outer call", client.Do(t.Context(), node.Client(), "a", func(ctx context.Context, _ int64) error {
+		go func() { _, _ = client.Hold(ctx, node.Client(), "a") }()
+		time.Sleep(10 * time.Second)
+		s.scrape(t, "deadlocked", prommetrics.NewMember(node))
+		return nil
+	}), nil)
 }
 
 // playReadmission lets a follower come back with an empty disk.

@@ -188,7 +188,7 @@ func (r *remote) warn(missing []string) {
 	}
 }
 
-func (r *remote) Client() client.Client    { return tunnel.Share(r.locks, r.log) }
+func (r *remote) Client() client.Client    { return tunnel.Share(r.locks, r.name, r.log) }
 func (r *remote) Ready() <-chan struct{}   { return r.ready }
 func (r *remote) Done() <-chan struct{}    { return r.done }
 func (r *remote) Err() error               { return nil }

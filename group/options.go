@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
@@ -23,8 +25,9 @@ const defaultTTL = 10 * time.Second
 // list can serve all three.
 type Option func(*participant)
 
-// WithID names this instance, for example by embed.Member.Name. The default is the host's name with
-// a random suffix, which differs for each call that takes options. Two instances with one ID count
+// WithID names this instance, for example by embed.Member.Name. The default is that name, or the host's
+// for a remote client, with a random suffix that differs for each call that takes options.
+// Two instances with one ID count
 // as one, but still exclude each other.
 func WithID(id string) Option { return func(p *participant) { p.self.ID = id } }
 
@@ -97,7 +100,7 @@ type participant struct {
 func newParticipant(locks client.RaftLockClient, name string, opts []Option) (*participant, error) {
 	host, _ := os.Hostname() // the suffix alone is enough
 	p := &participant{client: locks, clock: clock.Of(locks), group: name, ttl: defaultTTL, place: Balance}
-	p.self.ID = input.Printable(host, 64) + "-" + strings.ToLower(rand.Text()[:8])
+	p.self.ID = input.Printable(cmp.Or(diagnostics.InstanceName(locks), host), 64) + "-" + strings.ToLower(rand.Text()[:8])
 	for _, opt := range opts {
 		opt(p)
 	}

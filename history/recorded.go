@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -23,6 +24,9 @@ type recorded struct {
 
 // Clock is that of the client behind it.
 func (c *recorded) Clock() clock.Clock { return c.clock }
+
+// InstanceName lets holders carry the name of the wrapped client's instance.
+func (c *recorded) InstanceName() string { return diagnostics.InstanceName(c.Client) }
 
 // Logger is that of the client behind it, if it has one.
 func (c *recorded) Logger() *slog.Logger {

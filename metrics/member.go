@@ -111,6 +111,9 @@ type Locks struct {
 	Waits Histogram
 	// Holds has the time from each grant to its end.
 	Holds Histogram
+
+	// Deadlocks is how many cycles of holders have waited for each other for 5 s or more. Only the leader knows it.
+	Deadlocks int
 }
 
 // Disk describes the write-ahead log.

@@ -48,6 +48,7 @@ func (s *Set) take(name string, u *use) (queued bool, _ error) {
 	case e.use != nil && u.how == byTry:
 		return false, client.ErrLockHeld
 	}
+	u.queued = s.clock.Now()
 	u.answer, u.position = make(chan error, 1), u.queue().PushBack(u)
 	s.advance(e)
 	return true, nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 const (
@@ -50,7 +51,8 @@ func (s *Set) ask(e *entry, q *queue) {
 		return
 	}
 	starter := q.next(e.useTime.enough())
-	q.request = &request{entry: e, queue: q, clientID: s.nextClientID(), ctx: newSharedContext(starter), done: make(chan struct{})}
+	q.request = &request{entry: e, queue: q, ctx: newSharedContext(starter, queueScope{s, q}), done: make(chan struct{})}
+	q.request.clientID = diagnostics.WithInstance(s.nextClientID(), s.instance)
 	s.running.Begin()
 	go s.run(q.request)
 }

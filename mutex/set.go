@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/inflight"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 var (
@@ -37,6 +38,7 @@ type Set struct {
 	clock    clock.Clock
 	terms    []client.HoldOption
 	clientID string
+	instance string
 
 	closed  chan struct{}     // is closed under mu
 	running *inflight.Counter // requests, grants until they are released, and keepers
@@ -60,6 +62,7 @@ func New(locks client.RaftLockClient, opts ...Option) *Set {
 		opt(&s.options)
 	}
 	s.terms = []client.HoldOption{client.WithTTL(s.ttl), client.WithMetadata(s.metadata)}
+	s.instance = diagnostics.InstanceName(locks)
 	if s.keep > 0 {
 		s.clientID = client.NewClientID(keeperPrefix)
 	} else {

@@ -32,6 +32,7 @@ type use struct {
 	deadline  time.Time       // of its work; zero if there is none
 	waitUntil time.Time       // by WithWait; zero until it waits
 	entry     *entry
+	queued    time.Time // when it began to wait
 	begun     time.Time
 	verifying time.Duration // how long verify has taken; it counts as part of the use
 	foreign   bool          // its grant may be of another lock; see verify

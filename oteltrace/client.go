@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -61,6 +62,9 @@ type hold struct {
 
 // Clock lets holders count by the time of the wrapped client.
 func (t *traced) Clock() clock.Clock { return t.clock }
+
+// InstanceName lets holders carry the name of the wrapped client's instance.
+func (t *traced) InstanceName() string { return diagnostics.InstanceName(t.Client) }
 
 // Logger lets client.Lead log where the wrapped client logs.
 func (t *traced) Logger() *slog.Logger {

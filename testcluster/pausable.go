@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 // pausable is the client of an instance. While that is paused, calls neither begin nor return.
@@ -16,6 +17,9 @@ type pausable struct {
 
 // Clock is the instance's, for the holders of package client.
 func (c pausable) Clock() clock.Clock { return c.process.clock }
+
+// InstanceName lets holders carry the name of the wrapped client's instance.
+func (c pausable) InstanceName() string { return diagnostics.InstanceName(c.Client) }
 
 // Logger is for client.Lead.
 func (c pausable) Logger() *slog.Logger {

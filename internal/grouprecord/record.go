@@ -27,7 +27,7 @@ const (
 	// MaxEntries is how many entries of metadata are left to the user.
 	MaxEntries = 24
 
-	versionKey, version = KeyPrefix + "group", "1"
+	versionKey, version = input.GroupKey, "1"
 	idKey               = KeyPrefix + "instance"
 	listKey             = KeyPrefix + "list"
 	itemsKey            = KeyPrefix + "items"

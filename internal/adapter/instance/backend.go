@@ -128,6 +128,15 @@ func (s nodeBackend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAd
 	return atNode(s, "GetBackoffAdvice", func(b backend.Backend) (*client.BackoffAdvice, error) { return b.GetBackoffAdvice(ctx, req) })
 }
 
+func (s nodeBackend) GetHistory(ctx context.Context) (*pb.History, error) {
+	return atNode(s, "GetHistory", func(b backend.Backend) (*pb.History, error) { return b.GetHistory(ctx) })
+}
+
+func (s nodeBackend) Report(ctx context.Context, req *pb.ReportRequest) error {
+	_, err := atNode(s, "Report", func(b backend.Backend) (*pb.ReportResponse, error) { return nil, b.Report(ctx, req) })
+	return err
+}
+
 // BeginBurst returns the end for the same node, which may be replaced meanwhile.
 func (s nodeBackend) BeginBurst() (end func()) {
 	if seat := s.in.currentSeat(); seat.serves() {

@@ -306,7 +306,7 @@ func (in *Instance) address() string { return in.currentState().Address }
 
 // Client is the host's client. All callers share it, and its Close does nothing.
 func (in *Instance) Client() client.Client {
-	return hostClient{tunnel.Share(in.tunnels.Client(), in.log), in}
+	return hostClient{tunnel.Share(in.tunnels.Client(), in.Name(), in.log), in}
 }
 
 // Node is the node of the present seat; nil in a client.

@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
@@ -39,11 +40,18 @@ func (t *Tunnels) dialThroughTunnels() (client.Client, error) {
 // SharedClient is the client for all callers of an instance. Its Close does nothing.
 type SharedClient struct {
 	client.Client
-	log *slog.Logger
+	diagnostics.Service
+	name string
+	log  *slog.Logger
 }
 
 // Share wraps the client that DialMembers has made.
-func Share(locks client.Client, log *slog.Logger) SharedClient { return SharedClient{locks, log} }
+func Share(locks client.Client, name string, log *slog.Logger) SharedClient {
+	return SharedClient{locks, diagnostics.Of(locks), name, log}
+}
+
+// InstanceName is for diagnostics.InstanceName.
+func (c SharedClient) InstanceName() string { return c.name }
 
 // Close does nothing: the instance closes the client.
 func (SharedClient) Close() error { return nil }

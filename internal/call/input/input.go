@@ -40,6 +40,8 @@ const (
 	UntilKey = "once_until"
 	// LeadKey is in the metadata of Lead's calls. They are meant to wait for a long time.
 	LeadKey = "raftlock_lead"
+	// GroupKey is in the metadata of a group's calls. Those that wait are standbys, too.
+	GroupKey = "raftlock_group"
 	// CallerKey is in the metadata of grants over HTTP. It tells people who has asked, and from where.
 	CallerKey = "raftlock_caller"
 )

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -32,7 +33,8 @@ type State struct {
 
 	awake         clock.Mark // sleeps are counted up to it
 	ttl, interval time.Duration
-	releases      int32 // those that are under way, or may have been applied
+	late          time.Duration // how long a timer was overdue, at most, since the last extension
+	releases      int32         // those that are under way, or may have been applied
 }
 
 // Grant starts the lease.
@@ -41,6 +43,7 @@ func (s *State) Grant(now clock.Mark, o Offer) {
 		s.Phase, s.awake = Held, now
 		s.Extend(now, o)
 		s.Advance(now)
+		s.late = 0 // no timer was set yet
 	}
 }
 
@@ -54,11 +57,26 @@ func (s *State) Advance(now clock.Mark) (slept bool) {
 			s.RenewAt = s.RenewAt.Add(-d)
 		}
 	}
+	if s.Phase == Held {
+		s.late = max(s.late, now.Time().Sub(cmp.Or(s.RenewAt, s.StopAt)))
+	}
 	if s.Phase == Held && s.Left(now) <= 0 {
 		s.End()
 	}
 	return slept
 }
+
+// Paused is how long the process has not run, at least. It is 0 unless that explains the lease's end. A kept
+// lease outlasts a pause of a quarter of its TTL. Of any other, only the delay of its last alarm is known.
+func (s *State) Paused() time.Duration {
+	if s.late < cmp.Or(s.ttl/4, time.Second) {
+		return 0
+	}
+	return s.late
+}
+
+// IsKept reports whether Keep was called.
+func (s *State) IsKept() bool { return s.ttl > 0 }
 
 // Left is how long the lease lasts unless it is renewed.
 func (s *State) Left(now clock.Mark) time.Duration { return s.StopAt.Sub(now.Time()) }
@@ -70,7 +88,7 @@ func (s *State) Extend(now clock.Mark, o Offer) bool {
 	if s.Phase != Held || !stop.After(s.StopAt) {
 		return false
 	}
-	s.ExpiresAt, s.StopAt = expires, stop
+	s.ExpiresAt, s.StopAt, s.late = expires, stop, 0
 	return true
 }
 

@@ -52,6 +52,8 @@ type Hello struct {
 	// WantsReport asks how the member is, and Report answers. Older builds ignore both.
 	WantsReport bool            `json:"wants_report,omitempty"`
 	Report      json.RawMessage `json:"report,omitempty"`
+	// Diagnostics is a message of package monitor, or the answer to it. Older builds ignore it.
+	Diagnostics json.RawMessage `json:"diagnostics,omitempty"`
 
 	// Client is set if the dialer is no member, and in the answer to it. Such a hello has no
 	// name and no protocol, so older builds refuse it.

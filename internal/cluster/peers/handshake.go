@@ -26,6 +26,11 @@ import (
 // GreetLimit. The error is around ErrDiskLost when the peer says so. With an error
 // comes the answer of a peer that refuses, if there is one.
 func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (Stream, bootstrap.Hello, error) {
+	return p.greetWith(ctx, name, why, nil)
+}
+
+// greetWith is greet with a value for Hello.Diagnostics.
+func (p *Peers) greetWith(ctx context.Context, name string, why bootstrap.Purpose, diagnostics []byte) (Stream, bootstrap.Hello, error) {
 	ctx, cancel := p.life.Clock.WithTimeout(ctx, bootstrap.GreetLimit)
 	defer cancel()
 	addr, err := p.Address(name)
@@ -47,7 +52,7 @@ func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (
 	}
 	mine := p.bootstrap.Hello(name, why)
 	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
-	mine.WantsReport = why == bootstrap.AsksForReport
+	mine.WantsReport, mine.Diagnostics = why == bootstrap.AsksForReport && diagnostics == nil, diagnostics
 	answer, err := exchange(ctx, stream, &mine)
 	if err == nil {
 		err = mine.CheckAnswer(&answer, name)

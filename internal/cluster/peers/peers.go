@@ -38,7 +38,9 @@ type Config struct {
 	Dial func(ctx context.Context, addr string) (Stream, error)
 
 	// Report returns what this member tells a peer that asks how it is.
-	Report   func() ([]byte, error)
+	Report func() ([]byte, error)
+	// Diagnose answers SendDiagnostics of a peer.
+	Diagnose func(request []byte) ([]byte, error)
 	Recorder *observe.Recorder
 
 	ElectionTimeout time.Duration

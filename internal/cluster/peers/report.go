@@ -23,11 +23,23 @@ func (p *Peers) AskForReport(ctx context.Context, name string) ([]byte, error) {
 	return answer.Report, nil
 }
 
-// observe counts a refusal, or adds this member's report to the answer if the peer wants it.
+// SendDiagnostics returns what Config.Diagnose returns at another member. An older build's answer is empty.
+func (p *Peers) SendDiagnostics(ctx context.Context, name string, request []byte) ([]byte, error) {
+	stream, answer, err := p.greetWith(ctx, name, bootstrap.AsksForReport, request)
+	if err != nil {
+		return nil, err
+	}
+	_ = stream.Close() // the answer is here
+	return answer.Diagnostics, nil
+}
+
+// observe counts a refusal, or adds to the answer what the peer has asked for.
 func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
 	switch r := answer.Refusal; {
 	case r == nil && theirs.WantsReport:
 		answer.Report, _ = p.cfg.Report() // without one, the peer says that it has none
+	case r == nil && theirs.Diagnostics != nil:
+		answer.Diagnostics, _ = p.cfg.Diagnose(theirs.Diagnostics) // likewise
 	case r == nil:
 	case r.DiskLost:
 		p.cfg.Recorder.PeerRefused(observe.DiskLost)

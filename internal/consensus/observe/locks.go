@@ -56,11 +56,15 @@ func isLoss(end *fsm.End) bool {
 }
 
 func countGrants(locks *metrics.Locks, out *fsm.Outcome) {
-	for _, waited := range out.Waits {
-		locks.GrantedAfterWait++
-		locks.Waits.Observe(micros(waited))
+	atOnce := out.Granted
+	for i := range out.Waits {
+		if out.Events[i].Kind == fsm.Granted {
+			atOnce--
+			locks.GrantedAfterWait++
+			locks.Waits.Observe(micros(out.Waits[i].Waited))
+		}
 	}
-	for range out.Granted - len(out.Waits) {
+	for range atOnce {
 		locks.GrantedAtOnce++
 		locks.Waits.Observe(0)
 	}

@@ -18,6 +18,8 @@ type Recorder struct {
 
 	expiries, refusals, forced loglimit.Limiter
 
+	history history
+
 	mu     sync.Mutex
 	counts metrics.Member
 	disk   recentWrites
@@ -38,6 +40,7 @@ const (
 // New returns a recorder whose counts are all zero.
 func New(c clock.Clock, logger *slog.Logger) *Recorder {
 	r := &Recorder{clock: c, logger: logger}
+	r.history.since = c.Now().UnixMicro()
 	r.counts.PeerRefusals = map[string]uint64{}
 	for _, why := range []Refusal{Certificate, DiskLost, Removed, NotStarted, Mismatch} {
 		r.counts.PeerRefusals[string(why)] = 0 // Prometheus sees an increase only in a series that exists

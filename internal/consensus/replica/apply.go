@@ -182,6 +182,7 @@ func (r *Replica) count(e *command.Entry, out *fsm.Outcome) {
 		Granted: out.Granted, Ended: out.Ended, Expired: observe.Expired(out),
 		Held: float64(out.HeldFor),
 	})
+	r.cfg.Recorder.Applied(e, out)
 	if w := r.cfg.Watchers; w != nil {
 		w.Record(r.table.Revision(), out.Changed)
 		w.Ring(out.Wanted)

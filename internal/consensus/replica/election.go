@@ -51,6 +51,7 @@ func (r *Replica) refresh() {
 		r.cfg.Logger.Debug("there is no leader: calls wait for the next one", "term", r.term, "was", r.NameOf(old.lead))
 	default:
 		r.cfg.Recorder.NewLeader()
+		r.noteLeader()
 		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.NameOf(r.lead))
 	}
 	r.retryHeld()
@@ -216,6 +217,10 @@ func (r *Replica) retryTakeOver() error {
 func (r *Replica) noteHandOver(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgVote && len(m.GetContext()) > 0 && m.GetTerm() > r.term {
 		r.clock.handedOver()
+		r.succession.handOver = m.GetTerm()
+	}
+	if m.GetType() == raftpb.MsgTimeoutNow {
+		r.succession.handOver = m.GetTerm() + 1
 	}
 }
 

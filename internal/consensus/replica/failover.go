@@ -27,6 +27,7 @@ func (r *Replica) DialRefused(peer uint64, roundTrip time.Duration) {
 	if peer != r.lead || r.links.raft[peer] != (link{}) {
 		return
 	}
+	r.succession.refused = true
 	_ = r.raw.ForgetLeader() // never fails on a follower
 	r.refresh()
 	voters := slices.DeleteFunc(slices.Sorted(slices.Values(r.conf.GetVoters())), func(id uint64) bool {

@@ -113,8 +113,11 @@ type Replica struct {
 	changes   changes
 
 	// The other parts.
-	leader    leadership
-	early     earlyCampaign
+	leader leadership
+	early  earlyCampaign
+
+	succession succession
+
 	links     links
 	snapshots snapshots
 	disk      diskWatch

@@ -237,6 +237,7 @@ func (r *Replica) restore(s *fsm.Loaded) {
 	r.log.floor = r.roster.Index
 	r.clock.applied(r.table.Now())
 	r.stats = stats{} // it lacks the entries that the snapshot replaces
+	r.cfg.Recorder.Skipped()
 	r.snapshots.policy.restart(s.Size)
 	if w := r.cfg.Watchers; w != nil {
 		w.Reset(r.table.Revision())

@@ -97,6 +97,8 @@ type View interface {
 	Revision() int64
 	// Waiters lists a lock's queue in its order.
 	Waiters(id string) []Waiter
+	// Holders lists a lock's grants by token.
+	Holders(id string) []Holder
 	// OldestWaiter is when the oldest waiter joined its queue, by the wall clock in µs. It
 	// skips waiters whose metadata has the key except. False if there is none.
 	OldestWaiter(except string) (joined int64, ok bool)

@@ -39,10 +39,16 @@ type Outcome struct {
 	// leaders' wall clocks.
 	Granted, Ended, Expired int
 	HeldFor                 int64
-	// Ends has each grant that ended. Waits has, for each grant to a waiter, how long it
-	// had waited, in µs. Both are only for metrics and the log.
+	// Ends has each grant that ended. Waits has the wait that each of Events has ended.
+	// Both are only for metrics, the history and the log.
 	Ends  []End
-	Waits []int64
+	Waits []Wait
+}
+
+// Wait is a wait that has ended.
+type Wait struct {
+	Waited   int64 // µs
+	Metadata command.Metadata
 }
 
 // End is a grant that has ended.
@@ -51,6 +57,9 @@ type End struct {
 	Token       int64
 	Held        int64 // µs
 	How         EndKind
+
+	Unclaimed    bool // no call was told of it
+	AwaitedShare bool // it was a share of a lock with waiters, so its end may have served none
 }
 
 // EndKind says why a grant has ended.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/model/command"
 )
@@ -24,6 +25,9 @@ type Backend interface {
 	GetStatus(context.Context, *client.GetStatusRequest) (*client.ClusterStatus, error)
 	Health(context.Context, *client.HealthRequest) (*client.HealthStatus, error)
 	SetRetryPolicy(client.RetryPolicy)
+
+	// Service knows no caller. Package guard filters its history, and checks its reports.
+	diagnostics.Service
 
 	// DefaultTTL and DefaultWait apply to a request that gives none.
 	DefaultTTL() time.Duration

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -111,6 +112,17 @@ func (p Proxy) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRe
 
 func (p Proxy) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	return p.Client.GetStatus(p.restrict(ctx, command.Quota{}), req)
+}
+
+func (p Proxy) GetHistory(ctx context.Context) (*pb.History, error) {
+	return diagnostics.Of(p.Client).GetHistory(p.restrict(ctx, command.Quota{}))
+}
+
+func (p Proxy) Report(ctx context.Context, req *pb.ReportRequest) error {
+	if err := diagnostics.Of(p.Client).Report(p.restrict(ctx, command.Quota{}), req); err != nil {
+		return fmt.Errorf("%w: %w", client.ErrUnavailable, err)
+	}
+	return nil
 }
 
 func (p Proxy) GetLockInfo(ctx context.Context, by Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {

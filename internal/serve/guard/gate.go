@@ -184,7 +184,7 @@ func (c *caller) charge(ctx context.Context, limits access.Limits) *denial {
 		limits.Connections = 2
 	}
 	most := limits.Connections
-	if rule.kind != otherCalls && rule.kind != pings { // a client with the last connection needs a second one to keep and free its locks
+	if rule.kind == renewals || rule.kind == releases || rule.kind == cancels { // a client with the last connection needs a second one to keep and free its locks
 		most += min(most, math.MaxInt64-most)
 	}
 	if !connlimit.Of(ctx).Claim(func() (func(), bool) { return accounts.connect(c.identity, most) }) {

@@ -11,9 +11,9 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// readsOfAView are the status, two listings of locks, and two listings and two counts each of jobs and of groups.
+// readsOfAView are the status, the history, two listings of locks, and two listings and two counts each of jobs and of groups.
 // NewRemote counts as one call for all of them.
-const readsOfAView = 11
+const readsOfAView = 12
 
 // Remote is an ordinary client for a caller that does not use gRPC, such as a browser. The
 // gate decides about each of its calls as about the gRPC call of the same name.
@@ -51,7 +51,7 @@ func (g *Gate) panicked(call Call, p any) error {
 
 func (r Remote) admit(ctx context.Context, method, lock string) (context.Context, error) {
 	r.who.Method, r.who.Lock = method, lock
-	if method == pb.RaftLock_GetStatus_FullMethodName || method == pb.RaftLock_GetLocks_FullMethodName {
+	if method == pb.RaftLock_GetStatus_FullMethodName || method == pb.RaftLock_GetLocks_FullMethodName || method == pb.Diagnostics_GetHistory_FullMethodName {
 		r.who.counted = r.reads.Add(1) <= readsOfAView
 	}
 	return r.gate.Admit(ctx, r.who)
@@ -96,6 +96,12 @@ func (r Remote) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*c
 // GetLocks lists the locks that the caller may look at.
 func (r Remote) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	return callAs(ctx, r, pb.RaftLock_GetLocks_FullMethodName, "", r.locks.GetLocks, req)
+}
+
+// GetHistory returns the history of the locks that the caller may look at.
+func (r Remote) GetHistory(ctx context.Context) (*pb.History, error) {
+	read := func(ctx context.Context, _ struct{}) (*pb.History, error) { return r.locks.GetHistory(ctx) }
+	return callAs(ctx, r, pb.Diagnostics_GetHistory_FullMethodName, "", read, struct{}{})
 }
 
 // GetLockInfo describes a lock.

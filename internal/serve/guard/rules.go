@@ -33,6 +33,7 @@ const (
 	releases
 	cancels
 	pings
+	reports
 	callKinds
 )
 
@@ -62,6 +63,10 @@ var rules = map[string]rule{
 	pb.RaftLock_GetLocks_FullMethodName:  known,
 	pb.RaftLock_GetStatus_FullMethodName: known,
 	pb.RaftLock_Health_FullMethodName:    known,
+
+	pb.Diagnostics_GetHistory_FullMethodName: known,
+	// A report counts only for the caller's own waits and grants. Like a ping, a client sends it on its own.
+	pb.Diagnostics_Report_FullMethodName: {kind: reports},
 
 	pb.Members_List_FullMethodName:     needs(access.Administer),
 	pb.Members_Add_FullMethodName:      needs(access.Administer),

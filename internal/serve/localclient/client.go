@@ -19,6 +19,9 @@ type localClient struct {
 }
 
 func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if req != nil && req.Wait {
+		defer c.member.reporter.Track(ctx, req.LockID, req.ClientID, req.RequestID)()
+	}
 	return c.Backend.Acquire(ctx, c.by, req)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
@@ -18,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/monitor"
 	"github.com/raftlock/raftlock/internal/serve/watchlog"
 )
 
@@ -41,6 +43,7 @@ type Config struct {
 	// Suspects returns a warning about clients that should perhaps be members, or "". It may be nil.
 	Suspects func() string
 	Recorder *observe.Recorder
+	Monitor  *monitor.Monitor
 }
 
 // Member is what all clients of one member share.
@@ -58,6 +61,7 @@ type Member struct {
 	acquires    acquires
 	withdrawals withdrawal.Tracker
 	releases    callctx.Releases
+	reporter    *diagnostics.Reporter
 	lastLeft    atomic.Pointer[time.Time] // see noteLeft
 
 	surveying sync.Mutex
@@ -75,6 +79,10 @@ func New(cfg Config) *Member {
 		listings: make(chan struct{}, maxListings), smallScans: make(chan struct{}, maxListings),
 	}
 	m.gate = admission.NewGate(cfg.Life.Clock, cfg.Recorder.AcquireShed)
+	m.reporter = diagnostics.NewReporter(diagnostics.Config{
+		Life: cfg.Life.Ctx, Clock: cfg.Life.Clock, To: newBackend(m), Logger: cfg.Life.Logger,
+		Go: func(do func()) bool { return cfg.Life.Go("report waits and losses", do) },
+	})
 	m.withdrawals.Withdraw = m.withdraw
 	return m
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
+	"github.com/raftlock/raftlock/internal/serve/monitor"
 )
 
 // How GetStatus learns about all members: it asks each one for a report, over the peer port.
@@ -37,6 +38,8 @@ type report struct {
 	Version  string        `json:"version"`
 	// Lags has all members, by name. Only a leader fills it.
 	Lags map[string]uint64 `json:"lags,omitempty"`
+	// Diagnostics is monitor.Version, and 0 from a build without a monitor.
+	Diagnostics int `json:"diagnostics,omitempty"`
 
 	answered bool
 }
@@ -54,7 +57,7 @@ func (m *Member) Report() ([]byte, error) { return json.Marshal(m.report()) }
 
 func (m *Member) report() report {
 	if why := m.loop.WhyNotRunning(); why != "" {
-		return report{Problem: why, Version: buildinfo.Version()}
+		return report{Problem: why, Version: buildinfo.Version(), Diagnostics: monitor.Version}
 	}
 	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, reportLimit)
 	defer cancel()
@@ -70,7 +73,7 @@ func (m *Member) report() report {
 		own.Warnings = append(own.Warnings, m.cfg.Warnings()...)
 	}
 	own.Warnings = append(own.Warnings, m.suspects()...)
-	own.Disk, own.Version = disk, buildinfo.Version()
+	own.Disk, own.Version, own.Diagnostics = disk, buildinfo.Version(), monitor.Version
 	return own
 }
 
@@ -92,14 +95,21 @@ func (m *Member) raftReport(r *replica.Replica) report {
 
 // members describes all members. It returns nil if ctx ends first.
 func (m *Member) members(ctx context.Context, roster *membership.Roster) []*client.MemberStatus {
-	s := m.currentSurvey(roster)
+	if s := m.currentSurvey(roster); m.awaitSurvey(ctx, s) {
+		return s.statuses(m.cfg.Name)
+	}
+	return nil
+}
+
+// awaitSurvey reports false if ctx or the member ends first.
+func (m *Member) awaitSurvey(ctx context.Context, s *survey) bool {
 	select {
 	case <-s.done:
-		return s.statuses(m.cfg.Name)
+		return true
 	case <-ctx.Done():
 	case <-m.life.Ctx.Done():
 	}
-	return nil
+	return false
 }
 
 // currentSurvey returns the survey that is under way or recent, or begins one.

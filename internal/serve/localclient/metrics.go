@@ -44,5 +44,6 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 			seen.Locks.OldestWait = max(0, m.life.Clock.Now().Sub(time.UnixMicro(joined)))
 		}
 	}
+	seen.Locks.Deadlocks = m.cfg.Monitor.Deadlocks()
 	return seen.Member
 }

@@ -1,7 +1,6 @@
 package localclient
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -101,7 +100,7 @@ func (c *Backend) Release(ctx context.Context, by backend.Caller, req *client.Re
 		return &client.ReleaseResult{Error: detail}, err
 	}
 	if req.Force {
-		c.member.cfg.Recorder.Forced(new(p.cmd), cmp.Or(by.Name, "the host program"), cmp.Or(by.Address, "this process"), req.Reason)
+		c.member.noteForced(p.cmd, by, req.Reason)
 	}
 	return &client.ReleaseResult{Released: true, WaiterPromoted: p.answered.Reply.Result.Promoted}, nil
 }

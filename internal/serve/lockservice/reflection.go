@@ -16,7 +16,8 @@ import (
 func registerReflection(server reflection.GRPCServer) {
 	files := new(protoregistry.Files)
 	for _, file := range []protoreflect.FileDescriptor{
-		pb.File_pb_raftlock_proto, pb.File_pb_members_proto, pb.File_pb_stream_proto, pb.File_pb_discovery_proto, healthpb.File_grpc_health_v1_health_proto,
+		pb.File_pb_raftlock_proto, pb.File_pb_members_proto, pb.File_pb_stream_proto, pb.File_pb_discovery_proto, pb.File_pb_diagnostics_proto,
+		healthpb.File_grpc_health_v1_health_proto,
 		reflectionpb.File_grpc_reflection_v1_reflection_proto, alphapb.File_grpc_reflection_v1alpha_reflection_proto,
 	} {
 		addWithImports(files, file)

@@ -70,6 +70,7 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 	}
 	server := grpc.NewServer(slices.Concat(own, s.gate.ServerOptions(), options, fixed)...)
 	s.register(server, true)
+	s.registerDiagnostics(server, true)
 	healthpb.RegisterHealthServer(guarded{server, s}, healthService{service: s})
 	registerReflection(guarded{server, s})
 	return server

@@ -170,7 +170,7 @@ func (s *Service) wrap(desc grpc.ServiceDesc, own bool) *grpc.ServiceDesc {
 }
 
 func (s *Service) wrapMethod(name string, handle grpc.MethodHandler, own bool) grpc.MethodHandler {
-	lists := name == pb.RaftLock_GetLocks_FullMethodName || name == pb.RaftLock_GetLockInfo_FullMethodName
+	lists := name == pb.RaftLock_GetLocks_FullMethodName || name == pb.RaftLock_GetLockInfo_FullMethodName || name == pb.Diagnostics_GetHistory_FullMethodName
 	return func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (answer any, err error) {
 		if lists && own { // only that server counts listings
 			keepPlain(ctx)       // an interceptor may send the headers

@@ -63,8 +63,9 @@ func isListing(answer proto.Message) bool {
 	if one, ok := answer.(*pb.GetLockInfoResponse); ok {
 		return len(one.GetLockInfo().GetWaitersInfo()) > 0 || len(one.GetLockInfo().GetHolders()) > 0
 	}
-	_, ok := answer.(*pb.GetLocksResponse)
-	return ok
+	_, page := answer.(*pb.GetLocksResponse)
+	_, history := answer.(*pb.History)
+	return page || history
 }
 
 // keepPlain turns compression off for a listing: gRPC would free the counted bytes, and keep

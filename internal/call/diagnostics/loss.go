@@ -1,0 +1,16 @@
+package diagnostics
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Explain says why a holder could not renew. The holder's error and the cluster's event use the same words.
+func Explain(loss *pb.Loss) string {
+	if loss.GetPaused() == nil {
+		return "the holder could not reach the cluster"
+	}
+	return fmt.Sprintf("the holder's process was paused for at least %v", loss.GetPaused().AsDuration().Truncate(10*time.Millisecond))
+}

@@ -1,0 +1,137 @@
+package observe
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// keptEvents has a limit for each kind, so that a burst of expiries leaves the others alone. With the
+// longest names, a history must fit into a peer's hello.
+var keptEvents = [...]int{pb.Event_EXPIRY: 400, pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10}
+
+const (
+	silentHolder = "the holder stopped renewing, and has not said why: it may have crashed, or still be paused or cut off"
+	absentHolder = "the lock was granted to a caller that had disconnected"
+)
+
+// history is what a member remembers. Every member keeps one, so that the next leader has it.
+type history struct {
+	sync.Mutex
+	since      int64 // µs
+	contention contention
+	events     [len(keptEvents)][]*pb.Event // by kind, the oldest first
+	early      []*pb.Loss                   // reported before their grants have expired
+}
+
+// Applied adds what an entry did to the history. Every member calls it, also when it replays its log.
+func (r *Recorder) Applied(e *command.Entry, out *fsm.Outcome) {
+	if r == nil {
+		return
+	}
+	h := &r.history
+	h.Lock()
+	defer h.Unlock()
+	h.since = min(h.since, e.Wall)
+	h.contention.note(e.Wall, out)
+	for i := 0; out.Expired > 0 && i < len(out.Ends); i++ {
+		if end := &out.Ends[i]; isLoss(end) {
+			h.addExpiry(e.Wall, end)
+		}
+	}
+}
+
+func (h *history) addExpiry(now int64, end *fsm.End) {
+	event := &pb.Event{Kind: pb.Event_EXPIRY, Time: timestamppb.New(time.UnixMicro(now)), LockId: end.Lock, Holder: end.Owner, Token: end.Token, Reason: silentHolder}
+	if end.Unclaimed {
+		event.Reason = absentHolder
+	}
+	if i := slices.IndexFunc(h.early, func(loss *pb.Loss) bool { return explains(loss, event) }); i >= 0 {
+		event.Reason = diagnostics.Explain(h.early[i])
+		h.early = slices.Delete(h.early, i, i+1)
+	}
+	h.add(event)
+}
+
+func explains(loss *pb.Loss, expiry *pb.Event) bool {
+	return loss.Token == expiry.Token && loss.Holder == expiry.Holder
+}
+
+func (h *history) add(e *pb.Event) {
+	if e.Kind > 0 && int(e.Kind) < len(keptEvents) { // a newer peer may know other kinds
+		h.events[e.Kind] = appendLatest(h.events[e.Kind], e, keptEvents[e.Kind])
+	}
+}
+
+// appendLatest drops the oldest item of a full list.
+func appendLatest[T any](list []*T, item *T, limit int) []*T {
+	if len(list) == limit {
+		list[0], list = nil, list[1:]
+	}
+	return append(list, item)
+}
+
+// Skipped starts the count of contention anew, because a snapshot has replaced entries.
+func (r *Recorder) Skipped() {
+	if r == nil {
+		return
+	}
+	now := r.clock.Now()
+	r.history.Lock()
+	defer r.history.Unlock()
+	r.history.since, r.history.contention = now.UnixMicro(), contention{}
+}
+
+// Remember adds an event that the log does not have. It reports false for a deadlock that it knows.
+func (r *Recorder) Remember(e *pb.Event) (added bool) {
+	if r == nil {
+		return false
+	}
+	h := &r.history
+	h.Lock()
+	defer h.Unlock()
+	if slices.ContainsFunc(h.events[pb.Event_DEADLOCK], func(known *pb.Event) bool { return proto.Equal(known.Deadlock, e.Deadlock) }) {
+		return false
+	}
+	h.add(e)
+	return true
+}
+
+// ExplainLoss gives an expiry the reason that its holder has reported.
+func (r *Recorder) ExplainLoss(loss *pb.Loss) {
+	h := &r.history
+	h.Lock()
+	defer h.Unlock()
+	for _, expiry := range h.events[pb.Event_EXPIRY] {
+		if explains(loss, expiry) {
+			expiry.Reason = diagnostics.Explain(loss)
+			return
+		}
+	}
+	h.early = appendLatest(h.early, loss, keptEvents[pb.Event_EXPIRY])
+}
+
+// History returns a copy of what this member remembers.
+func (r *Recorder) History() *pb.History {
+	now, h := r.clock.Now(), &r.history
+	hourBegins := now.Truncate(time.Minute).Add(-(minutes - 1) * time.Minute)
+	h.Lock()
+	defer h.Unlock()
+	answer := &pb.History{
+		Since: timestamppb.New(time.UnixMicro(max(h.since, hourBegins.UnixMicro()))), Until: timestamppb.New(now),
+		Contended: h.contention.top(now.UnixMicro()),
+	}
+	for _, e := range slices.Backward(slices.Concat(h.events[:]...)) {
+		answer.Events = append(answer.Events, proto.CloneOf(e))
+	}
+	slices.SortStableFunc(answer.Events, func(a, b *pb.Event) int { return b.Time.AsTime().Compare(a.Time.AsTime()) })
+	return answer
+}

@@ -1,0 +1,73 @@
+package guard
+
+import (
+	"context"
+	"slices"
+
+	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// GetHistory returns the history of the locks that the caller may look at.
+func (g Client) GetHistory(ctx context.Context) (*pb.History, error) {
+	return filtered(ctx, func() (*pb.History, error) { return g.locks.GetHistory(ctx) }, (*caller).visibleHistory)
+}
+
+// visibleHistory names what it keeps, so that new fields and kinds are hidden until somebody decides.
+func (c *caller) visibleHistory(rights *access.Rights, all *pb.History) *pb.History {
+	part := &pb.History{Since: all.Since, Until: all.Until, Notes: all.Notes}
+	for _, lock := range all.Contended {
+		if rights.Allow(access.Look, lock.LockId) {
+			lock.LongestHolder = c.displayOwner(lock.LongestHolder)
+			part.Contended = append(part.Contended, lock)
+		}
+	}
+	for _, e := range all.Events {
+		e.Holder, e.Deadlock = c.displayOwner(e.Holder), c.visibleDeadlock(rights, e.Deadlock)
+		if e.Kind == pb.Event_LEADER_CHANGE || e.Deadlock != nil || e.LockId != "" && rights.Allow(access.Look, e.LockId) {
+			part.Events = append(part.Events, e)
+		}
+	}
+	for _, d := range all.Deadlocks {
+		if visible := c.visibleDeadlock(rights, d); visible != nil {
+			part.Deadlocks = append(part.Deadlocks, visible)
+		}
+	}
+	return part
+}
+
+// visibleDeadlock returns nil if the caller may look at none of the held locks.
+func (c *caller) visibleDeadlock(rights *access.Rights, d *pb.Deadlock) *pb.Deadlock {
+	links := slices.DeleteFunc(slices.Clone(d.GetLinks()), func(link *pb.Deadlock_Link) bool { return !rights.Allow(access.Look, link.LockId) })
+	if len(links) == 0 {
+		return nil
+	}
+	for _, link := range links {
+		link.Holder = c.displayOwner(link.Holder)
+		if !rights.Allow(access.Look, link.WaitsFor) {
+			link.WaitsFor = ""
+		}
+	}
+	return &pb.Deadlock{Links: links, Partial: d.Partial || len(links) < len(d.Links)}
+}
+
+// Report gives the clients in a report the caller's identity. So nobody can speak for another's waits or grants.
+func (g Client) Report(ctx context.Context, req *pb.ReportRequest) error {
+	c, err := callerOf(ctx)
+	if err != nil {
+		return err
+	}
+	if c.identity == "" {
+		return g.locks.Report(ctx, req)
+	}
+	own, prefix := new(pb.ReportRequest), c.identity+separator
+	for _, w := range req.Waits {
+		own.Waits = append(own.Waits, &pb.NestedWait{
+			LockId: w.LockId, ClientId: prefix + w.ClientId, RequestId: w.RequestId, Holder: prefix + w.Holder, Token: w.Token, Waited: w.Waited,
+		})
+	}
+	for _, loss := range req.Losses {
+		own.Losses = append(own.Losses, &pb.Loss{Holder: prefix + loss.Holder, Token: loss.Token, Paused: loss.Paused})
+	}
+	return g.locks.Report(ctx, own)
+}

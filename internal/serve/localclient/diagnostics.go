@@ -1,0 +1,75 @@
+package localclient
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// InstanceName is for diagnostics.InstanceName.
+func (c *Backend) InstanceName() string { return c.member.cfg.Name }
+
+// Reporter implements callctx.Host.
+func (c *Backend) Reporter() *diagnostics.Reporter { return c.member.reporter }
+
+// GetHistory implements diagnostics.Service.
+func (c *Backend) GetHistory(ctx context.Context) (*pb.History, error) {
+	const op = "GetHistory"
+	if c.member.loop.WhyNotRunning() != "" {
+		return new(pb.History), nil // the status says why
+	}
+	roster, err := lookFor(ctx, c, op, (*replica.Replica).KnownMembers)
+	if err != nil {
+		return nil, err
+	}
+	survey := c.member.currentSurvey(roster)
+	history, err := c.member.cfg.Monitor.GetHistory(ctx)
+	if err != nil || !c.member.awaitSurvey(ctx, survey) {
+		return nil, ErrorOf(op, failure.MemberGone, ctx.Err())
+	}
+	if slices.ContainsFunc(survey.reports, func(r report) bool { return r.answered && r.Diagnostics == 0 }) {
+		history.Notes = append(history.Notes, "Some members run an older version. For their calls, deadlocks, forced releases, reasons of losses and instance names are unavailable.")
+	}
+	return history, nil
+}
+
+// Report implements diagnostics.Service. It fails while the report could not reach a leader.
+func (c *Backend) Report(_ context.Context, req *pb.ReportRequest) error {
+	const op = "Report"
+	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, checkReport(req)); f != nil {
+		return ErrorOf(op, f, nil)
+	}
+	if leader, _ := c.member.cfg.Leader(); leader == "" {
+		return ErrorOf(op, failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "no leader is known"), nil)
+	}
+	c.member.cfg.Monitor.Report(req)
+	return nil
+}
+
+func checkReport(req *pb.ReportRequest) (fault *input.Fault) {
+	for _, w := range req.GetWaits() {
+		fault = cmp.Or(fault, input.ID("lock_id", w.GetLockId()), input.ID("client_id", w.GetClientId()), input.ID("holder", w.GetHolder()), input.Request(w.GetRequestId()))
+	}
+	for _, loss := range req.GetLosses() {
+		fault = cmp.Or(fault, input.ID("holder", loss.GetHolder()))
+	}
+	return fault
+}
+
+// noteForced logs a forced release, and adds it to the history.
+func (m *Member) noteForced(release command.Command, by backend.Caller, reason string) {
+	who := cmp.Or(by.Name, "the host program")
+	m.cfg.Recorder.Forced(&release, who, cmp.Or(by.Address, "this process"), reason)
+	m.cfg.Monitor.Publish(&pb.Event{
+		Kind: pb.Event_FORCED_RELEASE, LockId: release.Lock, Holder: release.Client, Token: release.Version,
+		Reason: input.Printable("released by "+who+": "+cmp.Or(reason, "no reason was given"), 512),
+	})
+}

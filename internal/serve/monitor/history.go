@@ -1,0 +1,81 @@
+package monitor
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// readingLife is how long callers share a history, so that they do not decide how often the leader makes one.
+const readingLife = 200 * time.Millisecond
+
+type reading struct {
+	begun   time.Time
+	done    chan struct{} // closed when history is set
+	history *pb.History
+}
+
+// GetHistory returns the leader's history. If there is none to be had, it returns this member's own, with a note.
+func (m *Monitor) GetHistory(ctx context.Context) (*pb.History, error) {
+	r := m.currentReading()
+	select {
+	case <-r.done:
+		return proto.CloneOf(r.history), nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-m.cfg.Life.Ctx.Done():
+		return nil, lifetime.ErrClosed
+	}
+}
+
+func (m *Monitor) currentReading() *reading {
+	now := m.cfg.Life.Clock.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if r := m.reading; r != nil && (!chans.IsClosed(r.done) || now.Sub(r.begun) < readingLife) {
+		return r
+	}
+	r := &reading{begun: now, done: make(chan struct{})}
+	m.reading = r
+	m.cfg.Life.Go("read the history", func() {
+		r.history = m.read()
+		close(r.done)
+	})
+	return r
+}
+
+func (m *Monitor) read() *pb.History {
+	leader, _ := m.cfg.Leader()
+	if leader == m.cfg.Name {
+		return m.ownHistory()
+	}
+	why := "no leader answers"
+	if leader != "" {
+		answer, err := m.send(leader, message{asks: true})
+		if err == nil {
+			return answer.history
+		}
+		if errors.Is(err, errOtherVersion) {
+			why = "the leader runs an older version"
+		}
+	}
+	own := m.ownHistory()
+	own.Notes = []string{"Deadlock detection is unavailable: " + why + ". This is the history of " + m.cfg.Name + "."}
+	return own
+}
+
+func (m *Monitor) ownHistory() *pb.History {
+	history := m.cfg.Recorder.History()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, d := range m.deadlocks[:min(len(m.deadlocks), maxDeadlocks)] {
+		history.Deadlocks = append(history.Deadlocks, abridged(d))
+	}
+	return history
+}

@@ -1,0 +1,49 @@
+package monitor
+
+import (
+	"encoding/json"
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Version is that of the messages between members.
+const Version = 1
+
+// errOtherVersion is also the error for the empty answer of a member that has no monitor.
+var errOtherVersion = errors.New("the member runs another version")
+
+// message is a request or an answer between members.
+type message struct {
+	asks    bool // for the history
+	report  *pb.ReportRequest
+	history *pb.History // of a request, only the events count
+}
+
+// encoded is a message in a hello.
+type encoded struct {
+	Version int    `json:"version"`
+	Asks    bool   `json:"asks,omitempty"`
+	Report  []byte `json:"report,omitempty"`
+	History []byte `json:"history,omitempty"`
+}
+
+func (m message) encode() ([]byte, error) {
+	report, badReport := proto.Marshal(m.report)
+	history, badHistory := proto.Marshal(m.history)
+	if err := errors.Join(badReport, badHistory); err != nil {
+		return nil, err
+	}
+	return json.Marshal(encoded{Version, m.asks, report, history})
+}
+
+func decode(text []byte) (message, error) {
+	var e encoded
+	if json.Unmarshal(text, &e) != nil || e.Version != Version {
+		return message{}, errOtherVersion
+	}
+	m := message{asks: e.Asks, report: new(pb.ReportRequest), history: new(pb.History)}
+	return m, errors.Join(proto.Unmarshal(e.Report, m.report), proto.Unmarshal(e.History, m.history))
+}

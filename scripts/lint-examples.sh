@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lints and type-checks the Python and JavaScript of examples/http, and lints the OpenAPI file.
+# Lints and type-checks the Python and JavaScript of examples/http and the status page, and lints the OpenAPI file.
 # It installs its tools into bin/: with npm, and with micromamba or else pip.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -22,6 +22,9 @@ fi
 
 PATH=$tools/bin:$tools/node_modules/.bin:$PATH
 REDOCLY_TELEMETRY=off REDOCLY_SUPPRESS_UPDATE_NOTICE=true redocly lint --extends recommended-strict docs/reference/openapi.json
+page=(internal/serve/statuspage/{history.js,page.d.ts})
+biome check --error-on-warnings --indent-style=space --line-width=120 "${page[@]}"
+tsc --noEmit --checkJs --strict --target es2022 "${page[@]}"
 cd examples/http
 ruff check --no-cache .
 ruff format --no-cache --diff .

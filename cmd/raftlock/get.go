@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 
 func getCommand() *cobra.Command {
@@ -24,8 +25,11 @@ func getCommand() *cobra.Command {
 		Long: `Shows a lock's holder, fencing token and remaining TTL. For a shared lock or a semaphore,
 it lists all holders. With --waiters, it also lists the queue in order.
 
+It then shows the lock's history: its contention in the last hour, and its recent expiries,
+forced releases and deadlocks, with their reasons.
+
 It exits with 1 if the lock is unknown: it was never acquired, or it has been free for
-more than a minute.`,
+more than a minute. Its history is still shown.`,
 		Example: `  raftlock get nightly-report
   raftlock get nightly-report --waiters
   raftlock get nightly-report --json | jq .token`,
@@ -51,19 +55,33 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
 	info, err := g.lookUp(cmd, locks, args[0])
-	if errors.Is(err, client.ErrLockNotFound) {
-		return unknownLock(args[0])
-	} else if err != nil {
+	if err != nil && !errors.Is(err, client.ErrLockNotFound) {
 		return connect.Explain(err)
+	}
+	history := overview.ReadHistory(cmd.Context(), locks, func(lock string) bool { return lock == args[0] })
+	if err != nil {
+		return errors.Join(g.printForgotten(cmd.OutOrStdout(), args[0], history), unknownLock(args[0]))
 	}
 	if !g.waiters {
 		info.WaitersInfo = nil
 	}
 	v := view.LockOf(info, time.Now())
+	v.History = history
 	if g.json {
 		return view.PrintJSON(cmd.OutOrStdout(), v)
 	}
 	return g.print(cmd.OutOrStdout(), v)
+}
+
+// printForgotten shows the history of a lock that the table no longer has, if there is any.
+func (g *getting) printForgotten(out io.Writer, name string, history overview.History) error {
+	switch {
+	case len(history.Events)+len(history.Contended) == 0:
+		return nil
+	case g.json:
+		return view.PrintJSON(out, view.Lock{Lock: name, History: history})
+	}
+	return errors.Join(view.Table(out, [][]string{{"lock", name}, {"holder", "nobody"}}), view.PrintHistory(out, history))
 }
 
 // lookUp asks for a listing, which has the holders. Any holder can block listings. Then it
@@ -107,17 +125,26 @@ func (g *getting) print(out io.Writer, v view.Lock) error {
 			[]string{"free since", view.ClockTime(v.ModifiedAt)},
 		)
 	}
+	if v.Instance != "" {
+		rows = append(rows, []string{"instance", v.Instance})
+	}
 	if len(v.Metadata) > 0 {
 		rows = append(rows, []string{"metadata", view.Pairs(v.Metadata)})
 	}
 	rows = append(rows, []string{"waiters", fmt.Sprint(v.Waiters)})
+	for _, d := range v.History.Deadlocks {
+		rows = append(rows, nil, []string{d.Text})
+	}
 	err := view.Table(out, rows)
 	for _, rows := range [][][]string{shareRows(v.Shares), queueRows(v.Queue)} {
 		if err == nil && len(rows) > 1 {
 			err = view.Table(out, append([][]string{nil}, rows...))
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return view.PrintHistory(out, v.History)
 }
 
 func shareRows(shares []view.Share) [][]string {

@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 )
@@ -23,8 +24,9 @@ func topCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top [SEARCH]",
 		Short: "Show members, locks and queues, live",
-		Long: `Shows the status page in the terminal: current problems, the members, and the locks with
-their holders and queues, longest queue first. Press Ctrl-C to quit.
+		Long: `Shows the status page in the terminal: problems such as deadlocks, the members, the locks with
+their holders and queues, the most contended locks of the last hour, and recent events.
+The live view is cut to the terminal's height; --once shows all of it. Press Ctrl-C to quit.
 
 SEARCH matches any part of a lock's name. If it contains * or ?, it must match the whole name.
 
@@ -117,6 +119,13 @@ func printView(out io.Writer, v overview.View) error {
 	if err := printGroups(out, v.Groups); err != nil {
 		return err
 	}
+	if err := printLocks(out, v.Table); err != nil {
+		return err
+	}
+	return view.PrintHistory(out, v.History)
+}
+
+func printLocks(out io.Writer, v overview.Table) error {
 	heading := fmt.Sprintf("%d of %d locks", len(v.Locks), v.Matching)
 	if v.LocksError != "" {
 		heading = "The locks cannot be listed now."
@@ -167,9 +176,12 @@ func lockRows(locks []overview.Lock) [][]string {
 	for _, l := range locks {
 		var queue []string
 		for _, w := range l.Queue {
-			queue = append(queue, fmt.Sprintf("%s (%s)", w.Client, overview.Span(w.Waited)))
+			queue = append(queue, fmt.Sprintf("%s (%s)", diagnostics.ShortName(w.Client), overview.Span(w.Waited)))
 		}
-		holder := printable(view.WithCaller(l.Holder, l.Caller))
+		if l.Lead && len(queue) > 0 {
+			queue[0] = "standby: " + queue[0]
+		}
+		holder := printable(view.WithCaller(diagnostics.ShortName(l.Holder), l.Caller))
 		if l.Holders > 1 {
 			holder += fmt.Sprintf(" +%d", l.Holders-1)
 		}

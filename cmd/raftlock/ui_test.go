@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/group"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
@@ -149,8 +150,6 @@ func TestLongScreenshotsOfAService(t *testing.T) {
 		eventually(t, "a ready instance", func() bool { return chans.IsClosed(m.Ready()) })
 		runService(t, m)
 	}
-	_, err := all[2].Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "bills/ada", ClientID: all[2].Name(), TTL: 2 * time.Minute})
-	noError(t, err)
 	server := httptest.NewServer(embed.BehindLogin(all[0].StatusHandler(), func(*http.Request) string { return "admin" }))
 	t.Cleanup(func() { _ = server.Config.Close() }) // Close would wait for the stream
 
@@ -176,6 +175,12 @@ func runService(t *testing.T, m *embed.Member) {
 			_ = schedule.Run(ctx, locks, name, when, func(context.Context, time.Time, int64) error { return nil }, schedule.WithLock(self))
 		})
 	}
+	running.Go(func() {
+		bill := func(ctx context.Context, _ int64) error { clock.Clock{}.Sleep(ctx, 400*time.Millisecond); return nil }
+		for (clock.Clock{}).Sleep(ctx, 500*time.Millisecond) {
+			_ = client.Do(ctx, locks, "invoices", bill)
+		}
+	})
 	work := func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil }
 	running.Go(func() { _ = client.Lead(ctx, locks, "outbox", work, self) })
 	running.Go(func() {

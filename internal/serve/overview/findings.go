@@ -3,6 +3,8 @@ package overview
 import (
 	"fmt"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 // Level says how bad a finding is.
@@ -31,8 +33,9 @@ const (
 )
 
 // judge makes a view, and says what is wrong in it.
-func judge(c Cluster, t Table) View {
-	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t}
+func judge(c Cluster, t Table, h History) View {
+	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t, History: h}
+	v.nameClients()
 	v.Held = max(0, c.Held-t.records)
 	if c.StatusError != "" {
 		level := Down
@@ -44,6 +47,9 @@ func judge(c Cluster, t Table) View {
 		return v
 	}
 	v.judgeMembers()
+	for _, d := range h.Deadlocks {
+		v.find(Warning, "%s", d.Text)
+	}
 	v.judgeLocks()
 	v.judgeJobs()
 	switch {
@@ -94,17 +100,17 @@ func (v *View) judgeLocks() {
 		v.find(Warning, "The listing is full and leaves out %s, perhaps the longest. Search for a part of the names.", count(v.Unread, "queue"))
 	}
 	if v.Expired > 0 {
-		v.find(Warning, "%s expired in the last minute without a release. The leader's log names the holders.", count(v.Expired, "lock"))
+		v.find(Warning, "%s expired in the last minute without a release. The recent events name the holders.", count(v.Expired, "lock"))
 	}
 	room := maxLockFindings
 	for _, l := range v.Locks {
 		switch {
 		case room == 0:
 			return
-		case l.Lead:
+		case l.Lead, v.History.isDeadlocked(l.Name):
 			continue
 		case l.LongestWait >= longWait && l.HeldFor >= longWait:
-			v.find(Warning, "%s has held %q for %s, and blocks %s. Does it hang?", l.Holder, l.Name, Span(l.HeldFor), count(l.Waiters, "waiter"))
+			v.find(Warning, "%s has held %q for %s, and blocks %s. Does it hang?", diagnostics.ShortName(l.Holder), l.Name, Span(l.HeldFor), count(l.Waiters, "waiter"))
 		case l.LongestWait >= longWait || l.Waiters >= longQueue:
 			v.find(Warning, "The queue of %q has %s. The oldest has waited for %s.", l.Name, count(l.Waiters, "waiter"), Span(l.LongestWait))
 		default:

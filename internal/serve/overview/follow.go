@@ -29,21 +29,25 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 		defer readers.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		clusters, tables := make(chan Cluster), make(chan Table)
+		clusters, tables, histories := make(chan Cluster), make(chan Table), make(chan History)
+		readers.Go(func() { followHistory(ctx, from, matcher(patternOf(search)), histories) })
 		readers.Go(func() { followCluster(ctx, from, clusters) })
 		readers.Go(func() { followTable(ctx, from, patternOf(search), tables) })
 
 		var cluster Cluster
 		var table Table
+		var history History
 		for {
 			select {
 			case cluster = <-clusters:
+			case history = <-histories:
+				continue // the next view shows it
 			case next := <-tables:
 				table = next.orElse(table)
 			case <-ctx.Done():
 			}
 			complete := cluster.Members != nil && table.Locks != nil
-			if ctx.Err() != nil || complete && !yield(judge(cluster, table)) {
+			if ctx.Err() != nil || complete && !yield(judge(cluster, table, history)) {
 				return
 			}
 		}
@@ -64,6 +68,12 @@ func (t Table) orElse(last Table) Table {
 func followCluster(ctx context.Context, from Source, out chan<- Cluster) {
 	for send(ctx, out, readCluster(ctx, from)) {
 		pause(ctx, refresh, nil)
+	}
+}
+
+func followHistory(ctx context.Context, from Source, matches func(string) bool, out chan<- History) {
+	for send(ctx, out, ReadHistory(ctx, from, matches)) {
+		pause(ctx, 2*refresh, nil)
 	}
 }
 

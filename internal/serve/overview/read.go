@@ -37,11 +37,13 @@ type Source interface {
 // is a part of a lock's name, or a pattern for the whole name if it has * or ?.
 func Read(ctx context.Context, from Source, search string) View {
 	var table Table
+	var history History
 	var listing sync.WaitGroup
 	listing.Go(func() { table = readTable(ctx, from, patternOf(search)) })
+	listing.Go(func() { history = ReadHistory(ctx, from, matcher(patternOf(search))) })
 	cluster := readCluster(ctx, from)
 	listing.Wait()
-	return judge(cluster, table)
+	return judge(cluster, table, history)
 }
 
 func patternOf(search string) string {
@@ -91,7 +93,7 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 	if contested.HasMore {
 		t.Unread = contested.TotalMatching - int32(len(contested.Locks))
 	}
-	slices.SortStableFunc(contested.Locks, func(a, b *client.LockInfo) int { return cmp.Compare(b.WaiterCount, a.WaiterCount) })
+	slices.SortStableFunc(contested.Locks, func(a, b *client.LockInfo) int { return cmp.Compare(contenders(b), contenders(a)) })
 	now, shown := time.Now(), map[string]bool{}
 	for _, info := range slices.Concat(contested.Locks, held.Locks) {
 		if len(t.Locks) < maxLocks && !shown[info.LockID] && !hidesGroupLock(pattern, info) {

@@ -19,6 +19,9 @@ type View struct {
 	Findings []Finding `json:"findings"`
 	Cluster
 	Table
+	History History `json:"history"`
+	// Names has the instance of each ClientID in this view that belongs to one.
+	Names map[string]string `json:"instance_names,omitempty"`
 }
 
 // Cluster is the part of a view that needs no leader.
@@ -65,7 +68,7 @@ type Member struct {
 
 // Table is the part of a view that shows locks.
 type Table struct {
-	// Locks has the longest queues first, then other held locks by name.
+	// Locks has the longest queues first, then those of standbys, then other held locks by name.
 	Locks []Lock `json:"locks"`
 	// Matching counts the held locks that match the search, shown or not.
 	Matching int32 `json:"matching"`
@@ -99,7 +102,7 @@ type Lock struct {
 	// LongestWait counts all waiters. Queue has only the first ones.
 	LongestWait float64  `json:"longest_wait_seconds"`
 	Queue       []Waiter `json:"queue,omitempty"`
-	// Lead marks a lock of client.Lead. Its waiters are meant to wait.
+	// Lead marks a lock of client.Lead, a job or a group. Its waiters are standbys: they are meant to wait.
 	Lead bool `json:"lead,omitempty"`
 	// Caller is the identity and address of a holder that has asked over HTTP.
 	Caller string `json:"caller,omitempty"`
@@ -143,11 +146,23 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 	return c
 }
 
+func hasStandbys(info *client.LockInfo) bool {
+	return info.Metadata[input.LeadKey] != "" || grouprecord.IsRecord(info)
+}
+
+// contenders counts the waiters that are no standbys.
+func contenders(info *client.LockInfo) int32 {
+	if hasStandbys(info) {
+		return 0
+	}
+	return info.WaiterCount
+}
+
 func lockOf(info *client.LockInfo, now time.Time) Lock {
 	l := Lock{
 		Name: info.LockID, Holder: info.OwnerID, Token: info.Version, Since: info.AcquiredAt.UTC(),
 		HeldFor: seconds(now.Sub(info.AcquiredAt)), Left: seconds(info.ExpiresAt.Sub(now)), Waiters: info.WaiterCount,
-		Holders: max(1, info.HolderCount), Lead: info.Metadata[input.LeadKey] != "", Caller: info.Metadata[input.CallerKey],
+		Holders: max(1, info.HolderCount), Lead: hasStandbys(info), Caller: info.Metadata[input.CallerKey],
 	}
 	for _, w := range info.WaitersInfo {
 		waited := seconds(now.Sub(w.EnqueuedAt))

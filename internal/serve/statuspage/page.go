@@ -14,12 +14,15 @@ var (
 	//go:embed page.css
 	style string
 	//go:embed page.js
-	script string
+	mainScript string
+	//go:embed history.js
+	historyScript string
 )
 
 // assemble returns the page as one document, and the policy that lets only its own
 // style and script run.
 func assemble(release bool) (page, policy string) {
+	script := mainScript + historyScript
 	page = strings.NewReplacer("{{style}}", style, "{{script}}", script, "{{release}}", strconv.FormatBool(release)).Replace(html)
 	policy = "default-src 'none'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 		"style-src " + hashOf(style) + "; script-src " + hashOf(script)

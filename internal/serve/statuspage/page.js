@@ -70,7 +70,7 @@ function fillMember(card, member) {
 }
 
 function fillWaiter(chip, waiter) {
-  put($(".client", chip), waiter.client);
+  putClient($(".client", chip), waiter.client);
   put($(".waited", chip), span(waiter.waited_seconds) + (waiter.priority ? `, priority ${waiter.priority}` : ""));
 }
 
@@ -81,7 +81,8 @@ function fillLock(row, lock) {
   row.classList.toggle("slow", !lock.lead && lock.held_seconds >= longWait && lock.longest_wait_seconds >= longWait);
   put($(".name", row), lock.name);
   put($(".token", row), `token ${lock.token}`);
-  put($(".holder", row), lock.holder);
+  putClient($(".holder", row), lock.holder);
+  row.classList.toggle("standbys", Boolean(lock.lead));
   put($(".caller", row), lock.caller ?? "");
   put($(".others", row), lock.holders > 1 ? `and ${number(lock.holders - 1)} more` : "");
   put($(".held", row), span(lock.held_seconds));
@@ -127,7 +128,7 @@ function fillAttempt(mark, attempt) {
 function fillJob(row, job) {
   put($(".name", row), job.name);
   put($(".schedule", row), job.schedule);
-  put($(".holder", row), job.running_on ?? "–");
+  putClient($(".holder", row), job.running_on ?? "–");
   put($(".next", row), job.paused ? "paused" : when(job.next));
   const notes = [
     job.overdue_seconds && `overdue by ${span(job.overdue_seconds)}`,
@@ -160,6 +161,7 @@ function fillGroup(row, group) {
 }
 
 function show(view) {
+  showHistory(view); // first, because it takes in the names of instances
   document.body.className = view.locks_error ? "stale-locks" : "";
   showVerdict(view.state, view.summary, view.findings.map((finding) => finding.text));
   put($("#source"), view.member && `as seen by ${view.member}, term ${view.term}`);

@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 
 // PermitsText shows a weight and a limit as the flags take them.
@@ -36,6 +38,8 @@ type Lock struct {
 	Metadata   map[string]string `json:"metadata,omitempty"`
 	Holders    int32             `json:"holders,omitempty"` // if there are several
 	Shares     []Share           `json:"shares,omitempty"`
+	Instance   string            `json:"instance,omitempty"` // of Owner
+	History    overview.History  `json:"history,omitzero"`   // only get fills it
 }
 
 // Share is one holder of a shared lock.
@@ -65,6 +69,7 @@ func LockOf(info *client.LockInfo, now time.Time) Lock {
 	v := Lock{
 		Lock: info.LockID, Held: info.OwnerID != "", Owner: info.OwnerID, Token: info.Version,
 		ModifiedAt: instant(info.LastModifiedAt), Waiters: info.WaiterCount, Metadata: info.Metadata,
+		Instance: diagnostics.InstanceIn(info.OwnerID),
 	}
 	if v.Held {
 		v.AcquiredAt, v.Left = instant(info.AcquiredAt), seconds(info.ExpiresAt, now)

@@ -1,0 +1,164 @@
+package overview
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/serve/deadlock"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// A history shows at most this much. A search finds the rest.
+const (
+	maxContended     = 10
+	maxEventsOfAKind = 10
+)
+
+// History is the part of a view that looks back.
+type History struct {
+	// Since and Until bound the time in which Contended has counted. They are zero if it is unavailable.
+	Since     time.Time    `json:"since,omitzero"`
+	Until     time.Time    `json:"until,omitzero"`
+	Contended []Contention `json:"contended,omitempty"`
+	// Events has the latest of each kind, the newest first. MatchingEvents counts them, shown or not.
+	Events         []Event `json:"events,omitempty"`
+	MatchingEvents int     `json:"matching_events,omitempty"`
+	// Deadlocks are those that exist now.
+	Deadlocks []Deadlock `json:"deadlocks,omitempty"`
+	// Notes say what is unavailable.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// Contention is a pb.Contention.
+type Contention struct {
+	Name          string    `json:"name"`
+	Waits         int64     `json:"waits"`
+	TimedOut      int64     `json:"timed_out"`
+	Cancelled     int64     `json:"cancelled"`
+	TotalWait     float64   `json:"total_wait_seconds"`
+	LongestWait   float64   `json:"longest_wait_seconds"`
+	LongestHold   float64   `json:"longest_hold_seconds"`
+	LongestHolder string    `json:"longest_holder,omitempty"`
+	ByMinute      []float32 `json:"wait_seconds_by_minute"`
+}
+
+// Event is a pb.Event.
+type Event struct {
+	Time   time.Time `json:"time"`
+	Kind   string    `json:"kind"`
+	Lock   string    `json:"lock,omitempty"`
+	Holder string    `json:"holder,omitempty"`
+	Token  int64     `json:"token,string,omitempty"`
+	Reason string    `json:"reason"`
+}
+
+// Deadlock is a pb.Deadlock.
+type Deadlock struct {
+	Text    string `json:"text"`
+	Links   []Link `json:"links"`
+	Partial bool   `json:"partial,omitempty"`
+}
+
+// Link is a holder of one lock that waits for another.
+type Link struct {
+	Lock     string `json:"lock"`
+	Holder   string `json:"holder"`
+	Token    int64  `json:"token,string"`
+	WaitsFor string `json:"waits_for,omitempty"`
+}
+
+// ReadHistory returns the history of the locks that match. Leader changes count as those of the name "".
+// What cannot be read is a note.
+func ReadHistory(ctx context.Context, from Source, matches func(lock string) bool) History {
+	source, ok := from.(interface {
+		GetHistory(context.Context) (*pb.History, error)
+	})
+	if !ok {
+		return historyOf(diagnostics.Unsupported(), matches)
+	}
+	ctx, cancel := context.WithTimeout(ctx, readLimit)
+	defer cancel()
+	all, err := source.GetHistory(ctx)
+	if err != nil {
+		return History{Notes: []string{"The history cannot be read: " + reason(err)}}
+	}
+	return historyOf(all, matches)
+}
+
+// matcher applies a pattern as GetLocks does. One that GetLocks refuses matches nothing.
+func matcher(pattern string) func(lock string) bool {
+	if input.Pattern("", pattern) == nil {
+		wildcards := strings.NewReplacer(`\*`, ".*", `\?`, ".")
+		if re, err := regexp.Compile("^" + wildcards.Replace(regexp.QuoteMeta(pattern)) + "$"); err == nil {
+			return re.MatchString
+		}
+	}
+	return func(string) bool { return false }
+}
+
+func historyOf(all *pb.History, matches func(string) bool) History {
+	h := History{Notes: all.Notes}
+	if all.Since != nil {
+		h.Since, h.Until = all.Since.AsTime(), all.Until.AsTime()
+	}
+	for _, c := range all.Contended {
+		if matches(c.LockId) && len(h.Contended) < maxContended {
+			h.Contended = append(h.Contended, contentionOf(c))
+		}
+	}
+	involves := func(d *pb.Deadlock) bool {
+		return slices.ContainsFunc(d.GetLinks(), func(link *pb.Deadlock_Link) bool { return matches(link.LockId) })
+	}
+	seen := map[pb.Event_Kind]int{}
+	for _, e := range all.Events {
+		if !matches(e.LockId) && !involves(e.Deadlock) {
+			continue
+		}
+		h.MatchingEvents++
+		seen[e.Kind]++
+		if seen[e.Kind] <= maxEventsOfAKind {
+			h.Events = append(h.Events, eventOf(e))
+		}
+	}
+	for _, d := range all.Deadlocks {
+		if involves(d) {
+			h.Deadlocks = append(h.Deadlocks, deadlockOf(d))
+		}
+	}
+	return h
+}
+
+func contentionOf(c *pb.Contention) Contention {
+	return Contention{
+		Name: c.LockId, Waits: c.Waits, TimedOut: c.TimedOut, Cancelled: c.Cancelled,
+		TotalWait: seconds(c.TotalWait.AsDuration()), LongestWait: seconds(c.LongestWait.AsDuration()),
+		LongestHold: seconds(c.LongestHold.AsDuration()), LongestHolder: c.LongestHolder, ByMinute: c.WaitSeconds,
+	}
+}
+
+func eventOf(e *pb.Event) Event {
+	event := Event{Time: e.Time.AsTime(), Kind: strings.ToLower(e.Kind.String()), Lock: e.LockId, Holder: e.Holder, Token: e.Token, Reason: e.Reason}
+	if e.Deadlock != nil {
+		event.Reason = deadlock.Describe(e.Deadlock)
+	}
+	return event
+}
+
+func deadlockOf(d *pb.Deadlock) Deadlock {
+	shown := Deadlock{Text: "Deadlock: " + deadlock.Describe(d) + ". " + deadlock.Advice, Partial: d.Partial}
+	for _, link := range d.Links {
+		shown.Links = append(shown.Links, Link{Lock: link.LockId, Holder: link.Holder, Token: link.Token, WaitsFor: link.WaitsFor})
+	}
+	return shown
+}
+
+func (h *History) isDeadlocked(lock string) bool {
+	return slices.ContainsFunc(h.Deadlocks, func(d Deadlock) bool {
+		return slices.ContainsFunc(d.Links, func(link Link) bool { return link.Lock == lock })
+	})
+}

@@ -43,7 +43,7 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 	opts := callctx.OptionsOf(ctx)
 	opts.Report.TellHost(c)
 	if opts.OnAcquire != nil {
-		opts.OnAcquire(req.LockID)
+		opts.OnAcquire()
 	}
 	call := withdrawal.Call{
 		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},

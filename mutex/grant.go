@@ -16,7 +16,7 @@ type grant struct {
 	held     *client.Held
 	ctx      *sharedContext // gives its renewals the values of the latest caller
 	clientID string
-	renamed  bool // see verify; never with Keep, whose callers enter without a call
+	wrapped  bool // see verify; never with Keep, whose callers enter without a call
 	since    time.Time
 	wanted   <-chan struct{} // nil if the grant is for one use
 	released func()          // tells the Set; it may be called again
@@ -30,9 +30,9 @@ type grant struct {
 
 // newGrant makes a grant, which the Set and a member that closes wait for until it is released.
 func (s *Set) newGrant(r *request, held *client.Held) *grant {
-	g := &grant{held: held, ctx: r.ctx, clientID: r.clientID, renamed: s.keep == 0 && r.renamed.Load(), since: s.clock.Now()}
+	g := &grant{held: held, ctx: r.ctx, clientID: r.clientID, wrapped: s.keep == 0 && r.wrapped.Load(), since: s.clock.Now()}
 	r.ctx.winner.Store(r.ctx.lender.Load())
-	if g.renamed { // until a caller enters, only these values are known to name its lock
+	if g.wrapped { // until a caller enters, only these values are known to name its lock
 		r.ctx.lender.Store(r.ctx.starter)
 	}
 	if s.keeps(r.entry) {

@@ -32,7 +32,7 @@ type request struct {
 	clientID string
 	ctx      *sharedContext
 	load     atomic.Pointer[callctx.Load] // nil until a client of this module has passed it on
-	renamed  atomic.Bool                  // a wrapper of the client has changed the name
+	wrapped  atomic.Bool                  // it has reached a client of this module through a wrapper
 
 	done chan struct{}
 	err  error // is set before done is closed
@@ -118,8 +118,9 @@ func concernsAll(err error) bool {
 // hold asks the cluster. A try that finds the lock in use fails with client.ErrLockHeld.
 func (s *Set) hold(r *request) (*client.Held, error) {
 	e := r.entry
+	_, direct := s.locks.(callctx.Releaser) // no wrapper inherits that method
 	ctx := callctx.Options{
-		OnAcquire:  func(lockID string) { r.renamed.Store(lockID != e.name) },
+		OnAcquire:  func() { r.wrapped.Store(!direct) },
 		OnAdmitted: func(load callctx.Load) { r.load.Store(&load) },
 	}.In(r.ctx)
 	hold := func(wait ...client.HoldOption) (*client.Held, error) {

@@ -178,6 +178,47 @@ func TestRenamedGrantServesOnlyCallersOfThatLock(t *testing.T) {
 	}
 }
 
+// sharded chooses the cluster by a context value.
+type sharded struct{ *testcluster.Client }
+
+type shardKey struct{}
+
+func shardOf(ctx context.Context) client.Client { return ctx.Value(shardKey{}).(client.Client) }
+
+func (sharded) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return shardOf(ctx).Acquire(ctx, req)
+}
+
+func (sharded) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	return shardOf(ctx).Renew(ctx, req)
+}
+
+func (sharded) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return shardOf(ctx).Release(ctx, req)
+}
+
+func TestGrantServesOnlyCallersOfItsCluster(t *testing.T) {
+	bubble(t, func(l lab) {
+		here, there := l.Client(), testcluster.New(l.T, 1).Client()
+		set, releaseHere := mutex.New(sharded{here}), l.holdElsewhere("a")
+		heldThere, err := client.Hold(l.Context(), there, "a")
+		l.must(err)
+		ctx, cancel := context.WithCancel(context.WithValue(l.Context(), shardKey{}, here))
+		first := start(func() error { return set.Do(ctx, "a", nothing) })
+		second := start(func() error { return set.Do(context.WithValue(l.Context(), shardKey{}, there), "a", nothing) })
+		cancel()
+		l.is("the first caller", <-first, context.Canceled)
+		releaseHere()
+		time.Sleep(time.Second)
+		if len(second) > 0 {
+			l.Error("a caller has run beside the holder in its own cluster")
+		}
+		l.wantHeld("a", false)
+		l.must(heldThere.Release(l.Context()))
+		l.must(<-second)
+	})
+}
+
 // In a backlog, the oldest caller has too little time left to verify a grant.
 func TestBacklogBehindARenamingWrapperKeepsFinishingWork(t *testing.T) {
 	for name, opts := range map[string][]mutex.Option{"deadline": nil, "WithWait": {mutex.WithWait(200 * time.Millisecond)}} {

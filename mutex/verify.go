@@ -12,11 +12,11 @@ const verifyLimit = 2 * time.Second
 
 // verify notes whether the grant that a caller has got may be of another lock. It fails only with ctx.
 //
-// A wrapper of the client may rename locks by a context value, such as a tenant. So a renamed grant
-// that was requested for another caller counts only if this one can renew it.
+// A wrapper of the client may choose the name or the cluster by a context value, such as a tenant. So behind
+// a wrapper, a grant that was requested for another caller counts only if this one can renew it.
 func (s *Set) verify(ctx context.Context, u *use) error {
 	g := u.grant
-	u.foreign = g.renamed && g.ctx.starter != u
+	u.foreign = g.wrapped && g.ctx.starter != u
 	if !u.foreign {
 		return nil
 	}

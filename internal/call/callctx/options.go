@@ -31,8 +31,8 @@ type Options struct {
 	// EndOnClose ends an Acquire when its client is closed. Otherwise a client in process lets it run on.
 	EndOnClose bool
 
-	// OnAcquire hears the name of the lock as the wrappers have left it. It must not block.
-	OnAcquire func(lockID string)
+	// OnAcquire hears that an Acquire has reached a client of this module. It must not block.
+	OnAcquire func()
 	// OnAdmitted hears that an Acquire has passed the gate, or needs no place there. It must not block.
 	OnAdmitted func(Load)
 	// OnTimeout hears of each endpoint at which an attempt of a Renew has timed out. It must not block.

@@ -20,8 +20,8 @@ import (
 func (c *Backend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	opts, call := callctx.OptionsOf(ctx), ctx
 	opts.Report.TellHost(c)
-	if opts.OnAcquire != nil && req != nil {
-		opts.OnAcquire(req.LockID)
+	if opts.OnAcquire != nil {
+		opts.OnAcquire()
 	}
 	if opts.EndOnClose {
 		c.notifyOfClose(ctx)

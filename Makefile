@@ -1,4 +1,4 @@
-# `make` alone lists the targets. Longer recipes are in scripts/.
+# `make` alone lists the common targets, and `make help-all` the rest too. Longer recipes are in scripts/.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -32,18 +32,27 @@ STRANGER := examples/stranger
 TOOLS := tools
 TOOL  := $(GO) tool -modfile=$(TOOLS)/go.mod
 
+MODULES := . $(TOOLS) $(SQLROW) $(GOCRON) $(TUSD) $(STRANGER) bench
+
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
+# The targets that a contributor needs first.
+COMMON := build test lint race long gen help-all
+
 .PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+help:
+	@for target in $(COMMON); do $(MAKE) -s help-all | grep "^  $$target "; done
+
+.PHONY: help-all
+help-all: ## list all targets: simulations, fuzzing, benchmarks, releases
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## compile every package
 	$(GO) build ./...
 
 .PHONY: test
-test: test-modules ## run the quick tests of all modules
+test: test-modules ## run go test ./..., and the tests of the adapters and examples in other modules
 	$(GO) test ./...
 
 .PHONY: test-modules
@@ -58,13 +67,17 @@ test-modules:
 test-root: ## run the tests that need root (Linux; it uses sudo)
 	scripts/test-root.sh
 
+.PHONY: test-install
+test-install: ## run the demo from a release archive, and after go install from a local git URL
+	scripts/test-install.sh
+
 .PHONY: stores
 stores: ## run docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
 	$(GO) -C $(SQLROW) test -vet=off -run TestPublishedRecipes . -servers
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)
-	scripts/long.sh 'testsize\.(Pick|Long)|RAFTLOCK_LONG' '$(RUN)'
+	scripts/long.sh 'testsize\.|clustertest\.' '$(RUN)'
 
 .PHONY: long-only
 long-only: ## run only the tests named TestLong
@@ -100,19 +113,11 @@ lint-fmt:
 
 .PHONY: lint-vet
 lint-vet:
-	$(GO) vet ./...
-	$(GO) -C $(TOOLS) vet ./...
-	$(GO) -C $(SQLROW) vet ./...
-	$(GO) -C $(GOCRON) vet ./...
-	$(GO) -C $(TUSD) vet ./...
-	$(GO) -C $(STRANGER) vet ./...
+	for module in $(MODULES); do $(GO) -C $$module vet ./... || exit; done
 
 .PHONY: lint-static
 lint-static:
-	$(TOOL) staticcheck ./...
-	cd $(TOOLS) && $(GO) tool staticcheck ./...
-	staticcheck=$$($(TOOL) -n staticcheck); cd $(GOCRON) && "$$staticcheck" ./...
-	staticcheck=$$($(TOOL) -n staticcheck); cd $(TUSD) && "$$staticcheck" ./...
+	staticcheck=$$($(TOOL) -n staticcheck); for module in $(MODULES); do (cd $$module && "$$staticcheck" ./...) || exit; done
 
 .PHONY: lint-size
 lint-size:
@@ -204,15 +209,9 @@ explore: ## measure how testcluster.Explore finds planted bugs, and run the corr
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
-# It starts no system, so CI can run it beside other tests. compare-check finds its results in Go's cache.
-.PHONY: compare-build
-compare-build: ## compile and vet the module bench
-	$(GO) -C bench list -export -test . >/dev/null
-	$(GO) -C bench run . -h
-	$(GO) -C bench vet ./...
-
 .PHONY: compare-check
-compare-check: compare-build ## test the module bench: a short make compare, and the programs of docs/guides/migration.md
+compare-check: ## test the module bench: a short make compare, and the programs of docs/guides/migration.md
+	$(GO) -C bench run . -h
 	$(GO) -C bench test -vet=off
 
 .PHONY: fuzz

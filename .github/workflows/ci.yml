@@ -9,7 +9,20 @@ permissions:
   contents: read
 
 jobs:
-  ci:
+  stages:
+    name: ${{ matrix.stages }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stages:
+          - lint vuln
+          - build test
+          - modules stores install
+          - compat
+          - long
+          - torture sim
+          - race
+          - compare
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -25,13 +38,14 @@ jobs:
         run: sudo sysctl kernel.yama.ptrace_scope=0
       - name: Let Chromium make the user namespace of its sandbox
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stages }}
       - name: Run the tests that mount, or make namespaces, with sudo
+        if: matrix.stages == 'long'
         run: make test-root
       - uses: actions/upload-artifact@v4
         if: failure()
         with:
-          name: failures
+          name: failures of ${{ matrix.stages }}
           if-no-files-found: ignore
           path: |
             bin/_artifacts

@@ -126,3 +126,19 @@ func TestNothingReadsTheRunFlag(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryStageRunsLocallyAndInTheWorkflow(t *testing.T) {
+	words := func(file, pattern string) (all []string) {
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(readText(t, file), -1) {
+			all = append(all, strings.Fields(m[1])...)
+		}
+		slices.Sort(all)
+		return all
+	}
+	stages := slices.DeleteFunc(words(".ci/run", `(?m)^stage_(\w+)\(`), func(s string) bool { return s == "tools" })
+	for file, pattern := range map[string]string{".ci/run": `(?m)^all=\((.*)\)`, ".github/workflows/ci.yml": `(?m)^ +- ([a-z ]+)$`} {
+		if run := words(file, pattern); len(run) == 0 || !slices.Equal(run, stages) {
+			t.Errorf("%s runs the stages %q, want %q", file, run, stages)
+		}
+	}
+}

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	realToken int64 = 1_798_755_018_768_445
-	writers         = 4
+	realToken = int64(1_798_755_018_768_445)
+	writers   = 4
 )
 
 // published returns the code blocks under a heading of the page.

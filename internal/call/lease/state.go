@@ -118,9 +118,10 @@ func (s *State) RenewalFailed(now clock.Mark, took time.Duration, overloaded boo
 	s.renewIn(now, Spread(PauseWithin(s.Left(now), s.interval), overloaded)-took)
 }
 
+// renewIn never plans for the past, which Advance would take for a pause.
 func (s *State) renewIn(now clock.Mark, d time.Duration) {
 	if s.Phase == Held {
-		s.RenewAt = now.Time().Add(d)
+		s.RenewAt = now.Time().Add(max(0, d))
 	}
 }
 

@@ -109,6 +109,22 @@ func TestHolderAndClusterSayWhyALockWasLost(t *testing.T) {
 	}
 }
 
+// The longer the TTL, the longer a renewal waits for its answer.
+func TestRenewalThatTimesOutIsNoPause(t *testing.T) {
+	for _, ttl := range []time.Duration{15 * time.Second, 30 * time.Second} {
+		inScene(t, func(s scene) {
+			c := testcluster.New(s.T, 3)
+			err := client.Do(s.ctx, c.Node(0).Client(), "a", func(ctx context.Context, token int64) error {
+				c.Isolate(0)
+				return lasts(time.Hour)(ctx, token)
+			}, client.WithTTL(ttl))
+			if !errors.Is(err, client.ErrLockLost) || !strings.Contains(err.Error(), "could not reach the cluster") {
+				s.Errorf("with a TTL of %v, the error is: %v", ttl, err)
+			}
+		})
+	}
+}
+
 func TestForcedReleaseAndLeaderChangesHaveReasons(t *testing.T) {
 	inScene(t, func(s scene) {
 		c := testcluster.New(s.T, 3)

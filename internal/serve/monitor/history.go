@@ -57,7 +57,7 @@ func (m *Monitor) read() *pb.History {
 	}
 	why := "no leader answers"
 	if leader != "" {
-		answer, err := m.send(leader, message{asks: true})
+		answer, err := m.send(leader, peerLimit, message{asks: true})
 		if err == nil {
 			return answer.history
 		}

@@ -159,6 +159,24 @@ func TestForcedReleaseAndLeaderChangesHaveReasons(t *testing.T) {
 	})
 }
 
+func TestForcedReleaseReachesASlowMember(t *testing.T) {
+	inScene(t, func(s scene) {
+		c := testcluster.New(s.T, 3)
+		slow, origin := (c.Leader()+1)%3, (c.Leader()+2)%3
+		c.Delay(origin, slow, 2*time.Second, 0)
+		locks := c.Node(origin).Client()
+		res, err := locks.Acquire(s.ctx, &client.AcquireRequest{LockID: "a", ClientID: "web"})
+		if err == nil {
+			_, err = locks.Release(s.ctx, &client.ReleaseRequest{LockID: "a", ClientID: "web", Version: res.Lock.Version, Force: true})
+		}
+		time.Sleep(10 * time.Second)
+		c.TransferLeadership(slow)
+		if events := s.events(c.Node(slow), pb.Event_FORCED_RELEASE); err != nil || len(events) != 1 {
+			s.Errorf("the events are %v, and the error is %v", events, err)
+		}
+	})
+}
+
 func TestInvalidReportIsRefused(t *testing.T) {
 	inScene(t, func(s scene) {
 		service, long := diagnostics.Of(testcluster.New(s.T, 1).Node(0).Client()), strings.Repeat("x", 257)

@@ -23,6 +23,8 @@ const (
 	interval = 500 * time.Millisecond
 	// peerLimit is how long a member may take to answer.
 	peerLimit = time.Second
+	// newsLimit replaces it for events and losses: they are sent only once, and nobody waits for them.
+	newsLimit = 8 * time.Second
 	// batchBytes keeps a request, after base64, well below the 128 KiB that a peer reads before it accepts a hello.
 	batchBytes = 48 << 10
 	// A round passes on at most so much.
@@ -153,7 +155,7 @@ func (m *Monitor) forwardWaits() {
 	m.deadlocks = nil
 	m.mu.Unlock()
 	if leader, _ := m.cfg.Leader(); leader != "" && leader != m.cfg.Name {
-		tell(m, leader, waits, func(batch []*pb.NestedWait) message { return message{report: &pb.ReportRequest{Waits: batch}} })
+		tell(m, leader, peerLimit, waits, func(batch []*pb.NestedWait) message { return message{report: &pb.ReportRequest{Waits: batch}} })
 	}
 }
 
@@ -172,27 +174,27 @@ func (m *Monitor) broadcast() {
 	for _, member := range roster.Members {
 		if member.Name != m.cfg.Name && member.Node != 0 {
 			m.cfg.Life.Go("tell a member of events", func() {
-				tell(m, member.Name, events, func(batch []*pb.Event) message { return message{history: &pb.History{Events: batch}} })
-				tell(m, member.Name, losses, func(batch []*pb.Loss) message { return message{report: &pb.ReportRequest{Losses: batch}} })
+				tell(m, member.Name, newsLimit, events, func(batch []*pb.Event) message { return message{history: &pb.History{Events: batch}} })
+				tell(m, member.Name, newsLimit, losses, func(batch []*pb.Loss) message { return message{report: &pb.ReportRequest{Losses: batch}} })
 			})
 		}
 	}
 }
 
 // tell sends items to a member, and drops the rest after a failure.
-func tell[M proto.Message](m *Monitor, name string, items []M, wrap func([]M) message) {
+func tell[M proto.Message](m *Monitor, name string, limit time.Duration, items []M, wrap func([]M) message) {
 	diagnostics.InBatches(items, batchBytes, func(batch []M) error {
-		_, err := m.send(name, wrap(batch))
+		_, err := m.send(name, limit, wrap(batch))
 		return err
 	})
 }
 
-func (m *Monitor) send(name string, request message) (message, error) {
+func (m *Monitor) send(name string, limit time.Duration, request message) (message, error) {
 	text, err := request.encode()
 	if err != nil {
 		return message{}, err
 	}
-	ctx, cancel := m.cfg.Life.Clock.WithTimeout(m.cfg.Life.Ctx, peerLimit)
+	ctx, cancel := m.cfg.Life.Clock.WithTimeout(m.cfg.Life.Ctx, limit)
 	defer cancel()
 	text, err = m.cfg.Send(ctx, name, text)
 	if err != nil {

@@ -37,6 +37,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -203,6 +204,34 @@ func TestClientAddress(t *testing.T) {
 		if _, got := m.Node().Leader(); got != test.want(port) {
 			t.Errorf("%s: advertises %q, want %q", name, got, test.want(port))
 		}
+	}
+}
+
+func TestHostsServerHasTheHistoryOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	m := openMember(t, embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, TickInterval: tick})
+	awaitReady(t, "n1", m)
+	for registered, want := range map[bool]string{false: "does not serve raftlock.Diagnostics", true: "n1 became the leader"} {
+		server := grpc.NewServer()
+		m.RegisterService(server)
+		if registered {
+			m.RegisterDiagnostics(server)
+		}
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = server.Serve(l) }()
+		t.Cleanup(server.Stop)
+		locks, err := client.Dial(client.Config{Endpoints: []string{l.Addr().String()}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = locks.Close() })
+		eventually(t, want, func() bool {
+			history, err := diagnostics.Of(locks).GetHistory(t.Context())
+			return err == nil && strings.Contains(history.String(), want)
+		})
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -11,10 +12,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -84,6 +88,42 @@ func TestCommandsShowTheHistoryAtEveryInstance(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// forgetfulMember knows no lock, but remembers an expiry.
+type forgetfulMember struct {
+	pb.UnimplementedRaftLockServer
+	pb.UnimplementedDiagnosticsServer
+}
+
+func (forgetfulMember) GetLockInfo(context.Context, *pb.GetLockInfoRequest) (*pb.GetLockInfoResponse, error) {
+	return &pb.GetLockInfoResponse{Error: &pb.ErrorDetail{Code: pb.ErrorCode_LOCK_NOT_FOUND}}, nil
+}
+
+func (forgetfulMember) GetHistory(context.Context, *pb.GetHistoryRequest) (*pb.History, error) {
+	return &pb.History{Events: []*pb.Event{{Kind: pb.Event_EXPIRY, LockId: "backup", Reason: "it froze\x1b[2J"}}}, nil
+}
+
+func TestGetShowsTheHistoryOfAForgottenLock(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	noError(t, err)
+	server := grpc.NewServer()
+	pb.RegisterRaftLockServer(server, forgetfulMember{})
+	pb.RegisterDiagnosticsServer(server, forgetfulMember{})
+	go func() { _ = server.Serve(l) }() // until Stop
+	defer server.Stop()
+	get := func(args ...string) string {
+		return wantRun(t, 1, "", append([]string{"get", "--endpoints", l.Addr().String()}, args...)...)
+	}
+	for flag, want := range map[string]string{"--json=false": "it froze", "--json": `"reason": "it froze`} {
+		eventually(t, "an escaped reason with "+flag, func() bool {
+			out := get("backup", flag)
+			return strings.Contains(out, want) && !strings.Contains(out, "\x1b")
+		})
+	}
+	if out := get("back*"); strings.Contains(out, "it froze") {
+		t.Errorf("another lock has that history:\n%s", out)
 	}
 }
 

@@ -31,7 +31,7 @@ func (l *holder) diagnose() *pb.Loss {
 func expiredAfter(loss *pb.Loss, failure error) error {
 	err := errExpired
 	if loss != nil {
-		err = fmt.Errorf("%w: %s", err, diagnostics.Explain(loss))
+		err = fmt.Errorf("%w: %w", err, diagnostics.Cause(diagnostics.Explain(loss)))
 	}
 	if failure != nil {
 		err = fmt.Errorf("%w; the last renewal failed: %v", err, failure)

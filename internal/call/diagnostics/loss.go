@@ -14,3 +14,8 @@ func Explain(loss *pb.Loss) string {
 	}
 	return fmt.Sprintf("the holder's process was paused for at least %v", loss.GetPaused().AsDuration().Truncate(10*time.Millisecond))
 }
+
+// Cause is the text of Explain as a part of a holder's error.
+type Cause string
+
+func (c Cause) Error() string { return string(c) }

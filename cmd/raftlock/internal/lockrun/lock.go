@@ -23,6 +23,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 const (
@@ -409,7 +410,11 @@ func (l *Lock) ended(s *invocation, result supervise.Result, held holding) error
 	const over = "the command was ended, unless it had finished by then" // after a stop, this process cannot know
 	switch result.Reason {
 	case supervise.OutOfTime:
-		return exit.New(exit.Lost, fmt.Errorf("the lock %s could not be renewed in time%s; %s", l.what(), s.witness.whyNotRenewed(), over))
+		why := s.witness.whyNotRenewed()
+		if cause, ok := errors.AsType[diagnostics.Cause](held.Err()); ok {
+			why += ": " + cause.Error()
+		}
+		return exit.New(exit.Lost, fmt.Errorf("the lock %s could not be renewed in time%s; %s", l.what(), why, over))
 	case supervise.LockLost:
 		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost (%s); %s", l.what(), connect.Reason(held.Err()), over))
 	case supervise.Unwatched:

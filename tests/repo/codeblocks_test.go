@@ -88,6 +88,7 @@ func (c claim) covers(t *testing.T, language, code string) bool {
 
 // TestEveryCodeBlockIsRun fails for a block that no test claims, and for a claim without a block.
 func TestEveryCodeBlockIsRun(t *testing.T) {
+	t.Chdir(moduleRoot)
 	used := map[claim]bool{}
 	for _, page := range documents(t) {
 		for _, block := range fenced.FindAllStringSubmatch(readText(t, page), -1) {
@@ -107,6 +108,7 @@ func TestEveryCodeBlockIsRun(t *testing.T) {
 }
 
 func TestClaimsNameTestsThatExist(t *testing.T) {
+	t.Chdir(moduleRoot)
 	for _, c := range claims {
 		file := c.file
 		if file == "" {

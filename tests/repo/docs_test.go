@@ -23,6 +23,7 @@ func readText(t *testing.T, name string) string {
 
 // TestDocExample checks that the package pages show the program of README.md.
 func TestDocExample(t *testing.T) {
+	t.Chdir(moduleRoot)
 	_, code, ok := strings.Cut(readText(t, "examples/nightly/main.go"), "\nfunc run(")
 	if !ok {
 		t.Fatal("examples/nightly/main.go has no run")
@@ -36,6 +37,7 @@ func TestDocExample(t *testing.T) {
 
 // TestClientDocExample checks that the example in client/doc.go is one that is run.
 func TestClientDocExample(t *testing.T) {
+	t.Chdir(moduleRoot)
 	code := regexp.MustCompile(`(?ms)^\terr = client\.Do\(.*?^\t}\)$`).FindString(readText(t, "client/example_dial_test.go"))
 	if code == "" {
 		t.Fatal("client/example_dial_test.go does not call Do")
@@ -50,6 +52,7 @@ var fenced = regexp.MustCompile("(?ms)^ *```([a-z]*)\n(.*?)^ *```$")
 // TestReadmeCommands holds the promise of two commands, and that CI runs the
 // second; the first one's test is in cmd/raftlock.
 func TestReadmeCommands(t *testing.T) {
+	t.Chdir(moduleRoot)
 	readme := readText(t, "README.md")
 	first, second := strings.Index(readme, "go run ./cmd/raftlock demo"), strings.Index(readme, "go test ./...")
 	if first < 0 || second < first {
@@ -62,6 +65,7 @@ func TestReadmeCommands(t *testing.T) {
 
 // TestReadmeGetsAPackage checks what go get would look for. TestLongGoGetAndGoInstall runs the command.
 func TestReadmeGetsAPackage(t *testing.T) {
+	t.Chdir(moduleRoot)
 	readme := readText(t, "README.md")
 	_, rest, _ := strings.Cut(readme, "\ngo get ")
 	line, _, _ := strings.Cut(rest, "\n")
@@ -119,6 +123,7 @@ func anchors(t *testing.T, name string) (all []string) {
 
 // TestLinks checks that each link leads to a file, and to a heading in it if it names one.
 func TestLinks(t *testing.T) {
+	t.Chdir(moduleRoot)
 	for _, name := range documents(t) {
 		for _, link := range linkPattern.FindAllStringSubmatch(prose(t, name), -1) {
 			target, anchor := name, link[2]
@@ -136,6 +141,7 @@ func TestLinks(t *testing.T) {
 
 // TestPagesThatCodeNamesExist covers the links of the package pages, and the hints in errors and help texts.
 func TestPagesThatCodeNamesExist(t *testing.T) {
+	t.Chdir(moduleRoot)
 	pages, pattern := documents(t), regexp.MustCompile(`docs/[\w/-]+\.md`)
 	for _, dir := range goDirs(t) {
 		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
@@ -157,6 +163,7 @@ var mentionPattern = regexp.MustCompile("`(Test[A-Za-z0-9]+)(…?)`")
 // TestMentions holds that the tests that documents name are there; an ellipsis
 // stands for all that begin so.
 func TestMentions(t *testing.T) {
+	t.Chdir(moduleRoot)
 	var tests strings.Builder
 	for _, dir := range goDirs(t) {
 		names, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
@@ -214,6 +221,7 @@ var (
 // TestTroubleshootingMentions checks that the code has each error and log line in the
 // first column of docs/guides/troubleshooting.md. An ellipsis stands for a part that varies.
 func TestTroubleshootingMentions(t *testing.T) {
+	t.Chdir(moduleRoot)
 	literals := productStrings(t)
 	cells := quotedCell.FindAllStringSubmatch(readText(t, "docs/guides/troubleshooting.md"), -1)
 	if len(cells) == 0 {
@@ -239,6 +247,7 @@ var (
 // sentence of a table has a test, the tests exist, and those that are marked run at
 // every place.
 func TestContractNamesTests(t *testing.T) {
+	t.Chdir(moduleRoot)
 	bodies := map[string]string{}
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
@@ -281,6 +290,7 @@ func TestContractNamesTests(t *testing.T) {
 }
 
 func TestErrorsPageHasEachErrorOfTheClient(t *testing.T) {
+	t.Chdir(moduleRoot)
 	page := readText(t, "docs/reference/errors.md")
 	declared := regexp.MustCompile(`(Err\w+) += errors\.New`).FindAllStringSubmatch(readText(t, "client/errors.go"), -1)
 	if len(declared) == 0 {

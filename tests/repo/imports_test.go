@@ -36,7 +36,7 @@ func layerOf(name string) int {
 }
 
 func TestImportsPointDownwards(t *testing.T) {
-	t.Parallel()
+	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		if layerOf(p.name) < 0 {
 			t.Errorf("package %q is in no layer", p.name)
@@ -51,7 +51,7 @@ func TestImportsPointDownwards(t *testing.T) {
 }
 
 func TestClientLinksNoServerCode(t *testing.T) {
-	t.Parallel()
+	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		if !within(p.name, "client", "access", "group", "history", "mutex", "oteltrace", "prommetrics", "schedule") {
 			continue
@@ -76,7 +76,7 @@ var unlinked = map[string][]string{
 }
 
 func TestHeavyModulesAreNotLinked(t *testing.T) {
-	t.Parallel()
+	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		for _, dep := range p.Deps {
 			if slices.ContainsFunc(unlinked[p.name], func(prefix string) bool { return strings.HasPrefix(dep, prefix) }) {
@@ -87,7 +87,7 @@ func TestHeavyModulesAreNotLinked(t *testing.T) {
 }
 
 func TestOnlyProgramsImportEmbed(t *testing.T) {
-	t.Parallel()
+	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		imports := slices.Concat(p.Imports, p.TestImports, p.XTestImports)
 		if slices.Contains(imports, module+"/embed") && !within(p.name, "embed", "cmd", "examples", "tests", "internal/adapter/recovery") {

@@ -18,6 +18,7 @@ import (
 // dependencies come from the module cache.
 func TestLongGoGetAndGoInstall(t *testing.T) {
 	testsize.LongOnly(t)
+	t.Chdir(moduleRoot)
 	get := regexp.MustCompile(`(?m)^go get .*$`).FindString(readText(t, "README.md"))
 	install := regexp.MustCompile(`(?m)^go install (.+)@latest$`).FindStringSubmatch(readText(t, "README.md"))
 	if get == "" || install == nil {
@@ -56,6 +57,7 @@ func TestLongGoGetAndGoInstall(t *testing.T) {
 
 // first-steps.md says to copy the example. Go refuses internal packages in another module.
 func TestExampleServiceImportsNothingInternal(t *testing.T) {
+	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		for _, dep := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
 			if p.name == "examples/service" && strings.Contains(dep, "/internal/") {
@@ -68,6 +70,7 @@ func TestExampleServiceImportsNothingInternal(t *testing.T) {
 // TestLongCopiedServiceBuilds runs the tests of a copy of the example, and the builds of its Dockerfile.
 func TestLongCopiedServiceBuilds(t *testing.T) {
 	testsize.LongOnly(t)
+	t.Chdir(moduleRoot)
 	root, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -103,6 +106,7 @@ func fillModuleCache(t *testing.T) {
 
 // Outside a module, go install needs a version. Then it refuses a go.mod with these directives.
 func TestModuleCanBeInstalledByVersion(t *testing.T) {
+	t.Chdir(moduleRoot)
 	if found := regexp.MustCompile(`(?m)^(replace|exclude)\b`).FindString(readText(t, "go.mod")); found != "" {
 		t.Errorf("go.mod has the directive %s", found)
 	}
@@ -110,6 +114,7 @@ func TestModuleCanBeInstalledByVersion(t *testing.T) {
 
 // A user's go get ignores the replace directive of an adapter, and fetches the version that it requires.
 func TestAdaptersRequireNoPlaceholderVersion(t *testing.T) {
+	t.Chdir(moduleRoot)
 	placeholder := regexp.MustCompile(regexp.QuoteMeta(module) + ` v0\.0\.0(\s|-00010101)`)
 	for _, file := range []string{"schedule/gocronlock/go.mod", "mutex/tusdlock/go.mod"} {
 		if found := placeholder.FindString(readText(t, file)); found != "" {

@@ -11,6 +11,7 @@ import (
 var optionDecl = regexp.MustCompile(`(?m)^func (?:(With\w+)\(|([A-Z]\w*)\(.*\) \w*Option \{)`)
 
 func TestEveryOptionIsInTheTableOfItsPage(t *testing.T) {
+	t.Chdir(moduleRoot)
 	for dir, tables := range map[string]string{
 		"client":   section(t, "docs/guides/locks.md", "Options") + section(t, "docs/guides/published-api.md", "Handles and renewers"),
 		"mutex":    section(t, "docs/guides/mutex.md", "Options"),

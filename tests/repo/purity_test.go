@@ -22,6 +22,7 @@ var pureImports = []string{
 // use nothing that is declared in an impure one, and nothing that two members
 // could do differently.
 func TestPurity(t *testing.T) {
+	t.Chdir(moduleRoot)
 	s := parse(t, ".", isProduct)
 	pure := map[string]bool{}
 	for name := range s.files {

@@ -28,7 +28,7 @@ var processes = []string{
 // TestNoSideEffects holds a guest's manners: whoever links the library, or opens
 // a member, keeps his process to himself. Programs own theirs.
 func TestNoSideEffects(t *testing.T) {
-	t.Parallel()
+	t.Chdir(moduleRoot)
 	eachFile(t, isProduct, func(s *source, dir string, file *ast.File) {
 		if isProgram(dir) || dir == filepath.Join("internal", "testutil", "testsize") { // only tests import that
 			return
@@ -73,7 +73,7 @@ var knownVariables = map[string]string{
 // TestNoVariables holds that packages keep no state: what is declared at their
 // top is never written, nor made to be.
 func TestNoVariables(t *testing.T) {
-	t.Parallel()
+	t.Chdir(moduleRoot)
 	for _, dir := range goDirs(t) {
 		s := parse(t, dir, isProduct)
 		known := func(name string) bool {

@@ -14,6 +14,7 @@ import (
 // No test that guarantees.md names is left to the long run. Some skip without strace, so each
 // guarantee also needs a test that cannot skip at all.
 func TestGuaranteesAreTestedByDefault(t *testing.T) {
+	t.Chdir(moduleRoot)
 	rows := regexp.MustCompile("(?m)^\\|.*`Test.*").FindAllString(readText(t, "docs/reference/guarantees.md"), -1)
 	if len(rows) == 0 {
 		t.Fatal("guarantees.md names no test")
@@ -113,6 +114,7 @@ func callsOf(s *source, test string, names ...string) (found []string) {
 
 // A test that reads -run would do something else when a failure is rerun.
 func TestNothingReadsTheRunFlag(t *testing.T) {
+	t.Chdir(moduleRoot)
 	lookup := regexp.MustCompile(`Lookup\("test\.(run|skip)"\)`)
 	for _, dir := range goDirs(t) {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
@@ -128,6 +130,7 @@ func TestNothingReadsTheRunFlag(t *testing.T) {
 }
 
 func TestEveryStageRunsLocallyAndInTheWorkflow(t *testing.T) {
+	t.Chdir(moduleRoot)
 	words := func(file, pattern string) (all []string) {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(readText(t, file), -1) {
 			all = append(all, strings.Fields(m[1])...)

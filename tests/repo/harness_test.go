@@ -23,13 +23,9 @@ import (
 
 const module = "github.com/raftlock/raftlock"
 
-func TestMain(m *testing.M) {
-	if err := os.Chdir("../.."); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	m.Run()
-}
+// moduleRoot is where each test works. TestMain cannot change the directory for them: the go
+// command would not notice, watch the wrong files, and reuse a result after a page has changed.
+const moduleRoot = "../.."
 
 // goPackage is what the go command says about a package of the module.
 type goPackage struct {
@@ -63,6 +59,7 @@ var listPackages = sync.OnceValues(func() ([]*goPackage, error) {
 
 func modulePackages(t *testing.T) []*goPackage {
 	t.Helper()
+	goDirs(t) // the test cache does not see what go list reads
 	packages, err := listPackages()
 	if err != nil {
 		t.Fatalf("go list: %v", err)

@@ -132,7 +132,7 @@ func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Cal
 // That is so if the handshake is out of date, or has verified nothing of a chain with spare certificates.
 func verifyClient(rules *tls.Config, state *tls.ConnectionState, answer http.Header) (*x509.Certificate, error) {
 	if state == nil {
-		return nil, errors.New("this member's clients must use TLS: use https")
+		return nil, errors.New("this member's clients must use TLS: use https, or serve this handler with embed.BehindLogin")
 	}
 	shown := state.PeerCertificates
 	required := rules.ClientAuth == tls.RequireAnyClientCert || rules.ClientAuth == tls.RequireAndVerifyClientCert

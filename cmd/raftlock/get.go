@@ -59,8 +59,9 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 		return connect.Explain(err)
 	}
 	history := overview.ReadHistory(cmd.Context(), locks, func(lock string) bool { return lock == args[0] })
+	history.Deadlocks = history.DeadlocksOf(args[0])
 	if err != nil {
-		return errors.Join(g.printForgotten(cmd.OutOrStdout(), args[0], history), unknownLock(args[0]))
+		return errors.Join(g.printForgotten(cmd.OutOrStdout(), args[0], history), notInTable(args[0], history))
 	}
 	if !g.waiters {
 		info.WaitersInfo = nil
@@ -103,6 +104,13 @@ func (g *getting) lookUp(cmd *cobra.Command, locks client.RaftLockClient, name s
 // mayBeBlocked reports whether a listing has failed in a way that a plain read need not.
 func mayBeBlocked(err error) bool {
 	return errors.Is(err, client.ErrRateLimit) || errors.Is(err, client.ErrTimeout)
+}
+
+func notInTable(name string, history overview.History) error {
+	if len(history.Events)+len(history.Contended) == 0 {
+		return unknownLock(name)
+	}
+	return fmt.Errorf("the lock %s has been free for more than a minute, so only its history is known", name)
 }
 
 func unknownLock(name string) error {

@@ -13,7 +13,7 @@ import (
 
 const (
 	// Stem follows the group's name in the locks of its instances and items.
-	Stem = ":group:"
+	Stem = input.GroupStem
 
 	instanceInfix = Stem + "instance:"
 	itemInfix     = Stem + "item:"

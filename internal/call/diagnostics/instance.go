@@ -54,3 +54,8 @@ func ShortName(clientID string) string {
 	}
 	return instance
 }
+
+var randomPart = regexp.MustCompile(`-[A-Z2-7]{16}`)
+
+// ProcessOf is the same for the ClientIDs that Hold generates in one process.
+func ProcessOf(clientID string) string { return randomPart.ReplaceAllString(clientID, "") }

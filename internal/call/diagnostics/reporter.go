@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -27,6 +28,8 @@ const (
 
 	// One round has at most the oldest maxItems waits, and as many losses. So an overload adds few calls.
 	maxItems = 500
+	// maxGroupLosses leaves room for the losses of other locks.
+	maxGroupLosses = 400
 	// maxBytes keeps a request below the 16 KiB that a policy allows.
 	maxBytes = 12 << 10
 )
@@ -44,8 +47,9 @@ type Config struct {
 // Reporter sends the reports of one client. It has a goroutine while there is something to report.
 // Its methods may be called concurrently, and do not block.
 type Reporter struct {
-	cfg  Config
-	logs loglimit.Limiter
+	cfg Config
+
+	logs, groupLogs loglimit.Limiter
 
 	mu      sync.Mutex
 	waits   list.List // of *wait, the oldest first
@@ -101,15 +105,18 @@ func (r *Reporter) Track(ctx context.Context, lock, client, request string) (end
 
 // Lost logs a loss, and reports it as soon as the cluster answers. Only the values of ctx count.
 func (r *Reporter) Lost(ctx context.Context, lock string, lost *pb.Loss) {
-	now := r.cfg.Clock.Now()
+	now, logs, room := r.cfg.Clock.Now(), &r.logs, maxItems
+	if input.IsGroupLock(lock) {
+		logs, room = &r.groupLogs, maxGroupLosses
+	}
 	if r.cfg.Logger != nil { // on a goroutine, because the caller may be the log handler, asking its context for Err
 		r.cfg.Go(func() {
-			r.logs.Warn(r.cfg.Logger, now, "this process has lost a lock", "lock", lock, "token", lost.Token, "reason", Explain(lost))
+			logs.Warn(r.cfg.Logger, now, "this process has lost a lock", "lock", lock, "token", lost.Token, "reason", Explain(lost))
 		})
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.losses) < maxItems {
+	if len(r.losses) < room {
 		r.losses = append(r.losses, loss{lost, ctx, now})
 		r.start()
 	}

@@ -80,7 +80,7 @@ func BenchmarkHistoryOfAMillionNames(b *testing.B) {
 	for b.Loop() {
 		before, r, begun := heap(), newRecorder(), time.Now()
 		for i := range time.Duration(names) {
-			handOver(r, begun.Add(time.Hour/names*i), fmt.Sprintf("%256d", i), fmt.Sprintf("%256d", i), time.Second, fsm.Expired)
+			handOver(r, begun.Add(time.Hour/names*i), fmt.Sprintf("%7s%249d", []string{"", ":group:"}[i%2], i), fmt.Sprintf("%256d", i), time.Second, fsm.Expired)
 		}
 		b.ReportMetric(heap()-before, "MiB")
 		runtime.KeepAlive(r)

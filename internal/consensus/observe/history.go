@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
@@ -16,7 +17,10 @@ import (
 
 // keptEvents has a limit for each kind, so that a burst of expiries leaves the others alone. With the
 // longest names, a history must fit into a peer's hello.
-var keptEvents = [...]int{pb.Event_EXPIRY: 400, pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10}
+var keptEvents = [...]int{pb.Event_EXPIRY: 200, pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10}
+
+// keptLosses has room for all that one client reports.
+const keptLosses = 500
 
 const (
 	silentHolder = "the holder stopped renewing, and has not said why: it may have crashed, or still be paused or cut off"
@@ -29,6 +33,7 @@ type history struct {
 	since      int64 // µs
 	contention contention
 	events     [len(keptEvents)][]*pb.Event // by kind, the oldest first
+	ofGroups   []*pb.Event                  // their expiries, with the same limit
 	early      []*pb.Loss                   // reported before their grants have expired
 }
 
@@ -66,7 +71,10 @@ func explains(loss *pb.Loss, expiry *pb.Event) bool {
 }
 
 func (h *history) add(e *pb.Event) {
-	if e.Kind > 0 && int(e.Kind) < len(keptEvents) { // a newer peer may know other kinds
+	switch {
+	case e.Kind == pb.Event_EXPIRY && input.IsGroupLock(e.LockId):
+		h.ofGroups = appendLatest(h.ofGroups, e, keptEvents[e.Kind])
+	case e.Kind > 0 && int(e.Kind) < len(keptEvents): // a newer peer may know other kinds
 		h.events[e.Kind] = appendLatest(h.events[e.Kind], e, keptEvents[e.Kind])
 	}
 }
@@ -110,13 +118,13 @@ func (r *Recorder) ExplainLoss(loss *pb.Loss) {
 	h := &r.history
 	h.Lock()
 	defer h.Unlock()
-	for _, expiry := range h.events[pb.Event_EXPIRY] {
+	for _, expiry := range slices.Concat(h.events[pb.Event_EXPIRY], h.ofGroups) {
 		if explains(loss, expiry) {
 			expiry.Reason = diagnostics.Explain(loss)
 			return
 		}
 	}
-	h.early = appendLatest(h.early, loss, keptEvents[pb.Event_EXPIRY])
+	h.early = appendLatest(h.early, loss, keptLosses)
 }
 
 // History returns a copy of what this member remembers.
@@ -129,7 +137,7 @@ func (r *Recorder) History() *pb.History {
 		Since: timestamppb.New(time.UnixMicro(max(h.since, hourBegins.UnixMicro()))), Until: timestamppb.New(now),
 		Contended: h.contention.top(now.UnixMicro()),
 	}
-	for _, e := range slices.Backward(slices.Concat(h.events[:]...)) {
+	for _, e := range slices.Backward(slices.Concat(h.ofGroups, slices.Concat(h.events[:]...))) {
 		answer.Events = append(answer.Events, proto.CloneOf(e))
 	}
 	slices.SortStableFunc(answer.Events, func(a, b *pb.Event) int { return b.Time.AsTime().Compare(a.Time.AsTime()) })

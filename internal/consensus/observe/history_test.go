@@ -17,7 +17,7 @@ func TestBurstOfExpiriesLeavesOtherEvents(t *testing.T) {
 	for i := range 5000 {
 		handOver(r, now, fmt.Sprint(i), "web", time.Second, fsm.Expired)
 	}
-	if events := r.History().Events; len(events) != 401 || events[0].LockId != "4999" || events[400].Kind != pb.Event_FORCED_RELEASE {
+	if events := r.History().Events; len(events) != 201 || events[0].LockId != "4999" || events[200].Kind != pb.Event_FORCED_RELEASE {
 		t.Errorf("%d events, from %v to %v", len(events), events[0], events[len(events)-1])
 	}
 }

@@ -99,7 +99,11 @@ func (r *Recorder) logExpiries(ends []fsm.End) {
 	now := r.clock.Now()
 	for i := range ends {
 		if end := &ends[i]; isLoss(end) {
-			r.expiries.Warn(r.logger, now, "a lock expired: its holder did not renew or release it in time",
+			logs := &r.expiries
+			if input.IsGroupLock(end.Lock) {
+				logs = &r.groupExpiries
+			}
+			logs.Warn(r.logger, now, "a lock expired: its holder did not renew or release it in time",
 				"lock", end.Lock, "holder", end.Owner, "token", end.Token, "held_for", micros(end.Held).Round(time.Millisecond).String())
 		}
 	}

@@ -16,7 +16,7 @@ type Recorder struct {
 	clock  clock.Clock
 	logger *slog.Logger
 
-	expiries, refusals, forced loglimit.Limiter
+	expiries, groupExpiries, refusals, forced loglimit.Limiter
 
 	history history
 

@@ -71,7 +71,7 @@ func TestEmptyAnswerMeansAnOlderLeader(t *testing.T) {
 func TestLargestHistoryFitsIntoAHello(t *testing.T) {
 	m := besideOlderLeader(t)
 	for i := range 500 {
-		name, token, now := fmt.Sprintf("%256d", i), int64(1<<62), timestamppb.Now()
+		name, token, now := fmt.Sprintf("%7s%249d", []string{"", ":group:"}[i%2], i), int64(1<<62), timestamppb.Now()
 		m.cfg.Recorder.Applied(&command.Entry{Wall: time.Now().Add(-time.Duration(i) * time.Second).UnixMicro()}, &fsm.Outcome{
 			Events: []fsm.Event{{Lock: command.Lock{ID: name}}}, Waits: []fsm.Wait{{Waited: 1 << 40}},
 			Ends: []fsm.End{{Lock: name, Owner: name, Token: token, Held: 1 << 40, How: fsm.Expired}}, Expired: 1,

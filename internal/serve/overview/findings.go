@@ -107,7 +107,7 @@ func (v *View) judgeLocks() {
 		switch {
 		case room == 0:
 			return
-		case l.Lead, v.History.isDeadlocked(l.Name):
+		case l.Lead, len(v.History.DeadlocksOf(l.Name)) > 0:
 			continue
 		case l.LongestWait >= longWait && l.HeldFor >= longWait:
 			v.find(Warning, "%s has held %q for %s, and blocks %s. Does it hang?", diagnostics.ShortName(l.Holder), l.Name, Span(l.HeldFor), count(l.Waiters, "waiter"))

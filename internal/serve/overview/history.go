@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/serve/deadlock"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -28,7 +29,7 @@ type History struct {
 	// Events has the latest of each kind, the newest first. MatchingEvents counts them, shown or not.
 	Events         []Event `json:"events,omitempty"`
 	MatchingEvents int     `json:"matching_events,omitempty"`
-	// Deadlocks are those that exist now.
+	// Deadlocks are all that exist now. A search does not hide them.
 	Deadlocks []Deadlock `json:"deadlocks,omitempty"`
 	// Notes say what is unavailable.
 	Notes []string `json:"notes,omitempty"`
@@ -55,6 +56,8 @@ type Event struct {
 	Holder string    `json:"holder,omitempty"`
 	Token  int64     `json:"token,string,omitempty"`
 	Reason string    `json:"reason"`
+	// More counts the other locks of the same group that have expired with this one.
+	More int `json:"more,omitempty"`
 }
 
 // Deadlock is a pb.Deadlock.
@@ -111,26 +114,40 @@ func historyOf(all *pb.History, matches func(string) bool) History {
 			h.Contended = append(h.Contended, contentionOf(c))
 		}
 	}
-	involves := func(d *pb.Deadlock) bool {
-		return slices.ContainsFunc(d.GetLinks(), func(link *pb.Deadlock_Link) bool { return matches(link.LockId) })
-	}
-	seen := map[pb.Event_Kind]int{}
-	for _, e := range all.Events {
-		if !matches(e.LockId) && !involves(e.Deadlock) {
-			continue
-		}
+	seen := map[string]int{}
+	for _, e := range eventsOf(all.Events, matches) {
 		h.MatchingEvents++
 		seen[e.Kind]++
 		if seen[e.Kind] <= maxEventsOfAKind {
-			h.Events = append(h.Events, eventOf(e))
+			h.Events = append(h.Events, e)
 		}
 	}
 	for _, d := range all.Deadlocks {
-		if involves(d) {
-			h.Deadlocks = append(h.Deadlocks, deadlockOf(d))
-		}
+		h.Deadlocks = append(h.Deadlocks, deadlockOf(d))
 	}
 	return h
+}
+
+// eventsOf returns the events that match. The locks of a group that one process has lost together are one event.
+func eventsOf(all []*pb.Event, matches func(string) bool) (events []Event) {
+	const durationChars = "0123456789.hms" // each lock notices a pause of another length
+	latest := map[[3]string]int{}          // by group, process and reason
+	for _, e := range all {
+		if !matches(e.LockId) && !slices.ContainsFunc(e.Deadlock.GetLinks(), func(link *pb.Deadlock_Link) bool { return matches(link.LockId) }) {
+			continue
+		}
+		event := eventOf(e)
+		if e.Kind == pb.Event_EXPIRY && input.IsGroupLock(e.LockId) {
+			key := [3]string{grouprecord.GroupOf(e.LockId), diagnostics.ProcessOf(e.Holder), strings.TrimRight(e.Reason, durationChars)}
+			if i, known := latest[key]; known && events[i].Time.Sub(event.Time) < time.Minute {
+				events[i].More++
+				continue
+			}
+			latest[key] = len(events)
+		}
+		events = append(events, event)
+	}
+	return events
 }
 
 func contentionOf(c *pb.Contention) Contention {
@@ -157,8 +174,9 @@ func deadlockOf(d *pb.Deadlock) Deadlock {
 	return shown
 }
 
-func (h *History) isDeadlocked(lock string) bool {
-	return slices.ContainsFunc(h.Deadlocks, func(d Deadlock) bool {
-		return slices.ContainsFunc(d.Links, func(link Link) bool { return link.Lock == lock })
+// DeadlocksOf returns the deadlocks in which a lock is held.
+func (h *History) DeadlocksOf(lock string) []Deadlock {
+	return slices.DeleteFunc(slices.Clone(h.Deadlocks), func(d Deadlock) bool {
+		return !slices.ContainsFunc(d.Links, func(link Link) bool { return link.Lock == lock })
 	})
 }

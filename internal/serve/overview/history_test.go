@@ -3,10 +3,16 @@ package overview_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -32,16 +38,45 @@ func TestSearchFindsHistoryBeyondTheLimits(t *testing.T) {
 		type counts struct{ contended, events, matching, deadlocks int }
 		for search, want := range map[string]counts{
 			"":         {10, 12, 32, 1},
-			"/29":      {1, 1, 1, 0},
-			"order/?5": {2, 2, 2, 0},
-			"o*":       {10, 10, 30, 0},
+			"/29":      {1, 1, 1, 1},
+			"order/?5": {2, 2, 2, 1},
+			"o*":       {10, 10, 30, 1},
 			"stock":    {0, 1, 1, 1},
-			"order.":   {},
+			"order.":   {0, 0, 0, 1}, // no search hides a deadlock
 		} {
 			h := overview.Read(t.Context(), from, search).History
 			if got := (counts{len(h.Contended), len(h.Events), h.MatchingEvents, len(h.Deadlocks)}); got != want {
 				t.Errorf("the search %q finds %+v, want %+v", search, got, want)
 			}
+		}
+	})
+}
+
+func TestLostItemsOfAGroupDoNotHideALostLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, log := testcluster.New(t, 1, testcluster.WithGRPC()), new(testlog.Buffer)
+		cfg := cluster.ClientConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+		holder := cluster.Dial(cfg)
+		hold := func(lock string, ttl time.Duration) {
+			if _, err := client.Hold(t.Context(), holder, lock, client.WithTTL(ttl)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		hold("invoices", 6*time.Second)
+		for i := range time.Duration(250) { // some expire before it, and most after it
+			hold(grouprecord.ItemLock("shop", i.String()), 5*time.Second+i*30*time.Millisecond)
+		}
+		holder.Pause()
+		time.Sleep(20 * time.Second)
+		holder.Resume()
+		time.Sleep(5 * time.Second)
+		events := overview.Read(t.Context(), cluster.Node(0).Client(), "").History.Events
+		if len(events) != 3 || events[0].More != 199 || events[1].Lock != "invoices" || !strings.Contains(events[1].Reason, "process was paused") {
+			t.Errorf("want the group, the lock and the first election, but the events are %+v", events)
+		}
+		if !strings.Contains(log.String(), "lock=invoices") {
+			t.Errorf("the holder's log is:\n%s", log)
 		}
 	})
 }

@@ -5,7 +5,8 @@
  * @typedef {{name: string, waits: number, timed_out: number, cancelled: number, total_wait_seconds: number,
  *   longest_wait_seconds: number, longest_hold_seconds: number, longest_holder?: string,
  *   wait_seconds_by_minute: number[]}} Contention
- * @typedef {{time: string, kind: string, lock?: string, holder?: string, token?: string, reason: string}} PastEvent
+ * @typedef {{time: string, kind: string, lock?: string, holder?: string, token?: string, reason: string,
+ *   more?: number}} PastEvent
  * @typedef {{since?: string, until?: string, contended?: Contention[], events?: PastEvent[],
  *   matching_events?: number, notes?: string[]}} LockHistory
  */
@@ -73,7 +74,8 @@ function fillEvent(row, event) {
   put($(".kind", row), eventTitles.get(event.kind) ?? event.kind);
   put($(".time", row), when(event.time));
   put($(".name", row), event.lock ?? "–");
-  put($(".token", row), event.token ? `token ${event.token}` : "");
+  const token = event.token ? `token ${event.token}` : "";
+  put($(".token", row), event.more ? `and ${number(event.more)} more of its group` : token);
   putClient($(".holder", row), event.holder ?? "–");
   put($(".reason", row), event.reason);
 }

@@ -30,6 +30,9 @@ func PrintHistory(out io.Writer, h overview.History) error {
 			[]string{"TIME", "EVENT", "LOCK", "HOLDER", "REASON"})
 	}
 	for _, e := range h.Events {
+		if e.More > 0 {
+			e.Lock += fmt.Sprintf(" +%d", e.More)
+		}
 		rows = append(rows, []string{ClockTime(&e.Time), strings.ReplaceAll(e.Kind, "_", " "), OrDash(e.Lock), OrDash(diagnostics.ShortName(e.Holder)), e.Reason})
 	}
 	for _, note := range h.Notes {

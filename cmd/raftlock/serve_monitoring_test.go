@@ -379,9 +379,9 @@ func TestLongScreenshots(t *testing.T) {
 
 	c.stop("n3")
 	b.await("#findings", "billing-2")
-	b.emulate(1200, 820, "dark")
+	b.emulate(1200, 868, "dark")
 	b.screenshot(filepath.Join(*screenshots, "page-trouble.png"))
-	b.emulate(390, 1180, "light")
+	b.emulate(390, 1260, "light")
 	b.screenshot(filepath.Join(*screenshots, "page-phone.png"))
 }
 

@@ -100,7 +100,7 @@ function showHistory({ history, instance_names }) {
   instanceNames = new Map(Object.entries(instance_names ?? {}));
   list($("#notes"), "#finding", notes, byPlace, put);
   const since = history.since && `since ${timeOfDay.format(new Date(history.since))}`;
-  put($("#counted"), since ? `${contended.length ? "" : "none "}${since}, not counting standbys` : "");
+  put($("#counted"), since ? `${contended.length ? "" : "no wait has ended "}${since}, not counting standbys` : "");
   $("#contention table").hidden = contended.length === 0;
   list($("#contended"), "#contended-lock", contended, byPlace, (row, lock) => fillContention(row, lock, history));
   $("#recent").hidden = events.length === 0;

@@ -45,6 +45,7 @@ type grant struct {
 
 type graph struct {
 	locks   map[string]*lock
+	sorted  []*lock // by name, which is also the fastest order to read the table in
 	stack   []*lock
 	visited int
 	found   []*pb.Deadlock
@@ -54,11 +55,11 @@ type graph struct {
 // waiter or grant is not in the table. It reads each lock that is waited for once.
 func Find(table Table, waits []Wait) []*pb.Deadlock {
 	g := newGraph(table, waits)
-	for todo := slices.Collect(maps.Values(g.locks)); len(todo) > 0; {
+	for todo := slices.Clone(g.sorted); len(todo) > 0; {
 		todo = append(todo[1:], todo[0].serve()...)
 	}
-	for _, id := range slices.Sorted(maps.Keys(g.locks)) {
-		if l := g.locks[id]; l.index == 0 {
+	for _, l := range g.sorted {
+		if l.index == 0 {
 			g.visit(l)
 		}
 	}
@@ -73,18 +74,18 @@ func newGraph(table Table, waits []Wait) *graph {
 		}
 		byLock[w.Lock][w.Waiter] = append(byLock[w.Lock][w.Waiter], w)
 	}
-	g, grants := &graph{locks: map[string]*lock{}}, map[int64]*grant{}
-	for id := range byLock {
+	g, grants := &graph{locks: make(map[string]*lock, len(byLock))}, make(map[int64]*grant, len(byLock))
+	for _, id := range slices.Sorted(maps.Keys(byLock)) {
 		l := &lock{id: id, queue: table.Waiters(id), blocks: map[command.Caller][]*grant{}}
-		g.locks[id] = l
+		g.locks[id], g.sorted = l, append(g.sorted, l)
 		for _, h := range table.Holders(id) {
 			grants[h.Version] = &grant{Holder: h, of: l}
 		}
 	}
-	for id, l := range g.locks {
-		l.connect(byLock[id], grants)
+	for _, l := range g.sorted {
+		l.connect(byLock[l.id], grants)
 	}
-	for _, l := range g.locks {
+	for _, l := range g.sorted {
 		slices.SortFunc(l.blocked, func(a, b *grant) int {
 			return cmp.Or(cmp.Compare(a.Share.Limit, b.Share.Limit), cmp.Compare(a.Version, b.Version))
 		})

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Usage: upgrade.sh COMMIT
-# Runs this version and COMMIT in one cluster, up and down, under load.
+# Runs this version and COMMIT in one cluster, up and down, under load. COMMIT must be f3fc9f5c or
+# newer: a cluster cannot roll back to a077343.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"

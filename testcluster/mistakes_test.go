@@ -184,7 +184,7 @@ var mistakes = map[string]struct {
 				testcluster.New(t, 3)
 			})
 		},
-		[]string{"waits for a real socket or pipe, so that virtual time stands still", "Accept"},
+		[]string{"waits for a real socket or pipe, so that virtual time stands still", "net.(*netFD)."}, // the listener or a connection, whichever comes first
 	},
 	"use by a later cleanup": {
 		func(t *testing.T) {

@@ -59,6 +59,10 @@ func TestLookingAtShares(t *testing.T) {
 	if err := <-waited; err != nil {
 		t.Error(err)
 	}
-	s.run("get", "encoder")
-	golden(t, "shares.txt", calm(s.said.String()))
+	code, _ := s.run("get", "encoder")
+	said, history, _ := strings.Cut(calm(s.said.String()), "\nContention since") // timing decides whose hold was the longest
+	golden(t, "shares.txt", said)
+	if code != 0 || !strings.Contains(history, "\nencoder  1  ") || strings.Count(history, "forced release") != 3 {
+		t.Errorf("exit code %d; want one wait and three forced releases in: %s", code, history)
+	}
 }

@@ -26,7 +26,7 @@ func TestTopShowsMembersLocksAndQueues(t *testing.T) {
 		run(t.Context(), append([]string{"top", "--endpoints", f.endpoints()}, args...), &out, &out)
 		return out.Bytes()
 	}
-	want := regexp.MustCompile(`(?s)1 held, 1 waiting.*\nn3 +(Leader|Follower) +0 +\S+ +serving\n.*\ninvoices +web-1 +\S+s +\S+s +1 +web-2 \(\S+s\)\n$`)
+	want := regexp.MustCompile(`(?s)1 held, 1 waiting.*\nn3 +(Leader|Follower) +0 +\S+ +serving\n.*\ninvoices +web-1 +\S+s +\S+s +1 +web-2 \(\S+s\)\n\n\d+ of \d+ recent events\n.* leader change `)
 	eventually(t, "top shows the cluster", func() bool { return want.Match(top()) })
 	eventually(t, "top finds no other lock", func() bool {
 		var view overview.View

@@ -96,6 +96,7 @@ func (m *Monitor) Publish(e *pb.Event) bool {
 		return false
 	}
 	m.update(func() {
+		m.reading = nil // whoever has caused the event may ask next
 		if len(m.events) < maxEvents {
 			m.events = append(m.events, e)
 		}

@@ -67,11 +67,13 @@ func TestCloseWithdrawsOverTheOtherConnection(t *testing.T) {
 			w.conns[laneUrgent].dead.Store(true)
 			if cancelled {
 				cancel()
-				time.Sleep(time.Second)
+				// A ping finds the dead connection after two seconds, and the withdrawal is then
+				// repeated. The copy must be due before that, not at the same instant.
+				time.Sleep(closeGrace / 4)
 			}
 			begun := time.Now()
 			_ = w.client.Close()
-			if got, took := len(member.heardOf("CancelWait")), time.Since(begun); got != 1 || took >= closeGrace {
+			if got, took := len(member.heardOf("CancelWait")), time.Since(begun); got != 1 || took != closeGrace/2 {
 				t.Errorf("cancelled before: %v; Close took %v, and the member heard %d withdrawals", cancelled, took, got)
 			}
 		})

@@ -160,7 +160,13 @@ func TestRemovedVoterKeepsItsLogUntilALeaderStays(t *testing.T) {
 		others := slices.DeleteFunc(d.Instances(), func(i *testcluster.Instance) bool { return i == removed })
 		wait := d.BeginStop(others...)
 		time.Sleep(15 * time.Second)
-		closing := d.BeginStop(removed) // so it is offered no seat
+		// A stop resumes the process first. It must be closing before the leader can offer it a seat.
+		for _, other := range others {
+			d.Cut(removed, other)
+		}
+		closing := d.BeginStop(removed)
+		synctest.Wait()
+		d.Heal()
 		time.Sleep(time.Second)
 		closing()
 		wait()

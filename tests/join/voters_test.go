@@ -28,6 +28,7 @@ func take(t *testing.T, at *testcluster.Instance) int64 {
 // keepsLock takes a lock. Its result waits for the voters, and checks that the grant stands.
 func keepsLock(t *testing.T, d *testcluster.Deployment) (verify func()) {
 	token := take(t, d.Settle()[0])
+	synctest.Wait() // the grant needed only a quorum, and a test may recover from the other voter's log
 	return func() {
 		t.Helper()
 		info, err := d.Settle()[0].Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "kept"})

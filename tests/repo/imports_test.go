@@ -9,7 +9,7 @@ import (
 // layers lists the directories of the module from the bottom up. A directory includes
 // all packages below it, and "" is the root package alone.
 var layers = [][]string{
-	{"internal/base", "pb", "metrics", "fence"},
+	{"internal/base", "pb", "metrics", "fence", "pace"},
 	{"internal/call"},
 	{"internal/model", "storage"},
 	{"internal/consensus"},
@@ -72,6 +72,7 @@ var unlinked = map[string][]string{
 	"client":      {"go.etcd.io/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/", "github.com/google/btree", "github.com/netresearch/go-cron"},
 	"":            {"go.etcd.io/etcd/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
 	"testcluster": {"go.etcd.io/etcd/", "go.uber.org/", "go.opentelemetry.io/", "github.com/prometheus/"},
+	"pace":        {"github.com/", "go.", "golang.org/", "google.golang.org/"},
 	"fence":       {"github.com/", "go.", "golang.org/", "google.golang.org/"}, // the standard library is all
 }
 

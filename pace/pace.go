@@ -1,0 +1,70 @@
+// Package pace keeps a service responsive while it has more work than CPU time.
+//
+// Goroutines have no priorities. If hundreds of requests are ready to run, each heartbeat, lock
+// renewal and readiness probe waits behind all of them, several times over. This package lets new
+// work wait outside Go's run queue instead, and starts it as processors become free:
+//
+//	server.Handler = pace.Handler(mux) // for HTTP
+//	err := pace.Wait(ctx)              // before each piece of work, in a worker or a gRPC interceptor
+//
+// There is nothing to configure. All callers in a process share one first-in, first-out queue,
+// which has no size limit. Only the start of work is delayed, so any number of requests can wait
+// for I/O or stream a response.
+//
+// # When it acts
+//
+// Nothing waits until the run queue is more than 100 ms long. Pacing then lasts until the backlog
+// is gone. In a [testing/synctest] bubble, nothing ever waits.
+//
+// Goroutines that compute without calling Wait keep the run queue long, whatever this package does.
+// It notices that within about a second, and then lets work through so that they cannot starve it.
+// A single piece of work that computes for more than about 100 ms has the same effect. To protect
+// such a process, call Wait in those loops too, every few milliseconds. Do not call it while you
+// hold a mutex or a lock that others wait for.
+package pace
+
+import (
+	"context"
+	"net/http"
+	"runtime"
+	"time"
+)
+
+// process is shared by all callers, as the run queue is.
+var process = &pacer{yield: runtime.Gosched}
+
+// Wait blocks until the process has CPU time for a new piece of work. It returns ctx.Err() if ctx
+// ends first or has already ended, and otherwise nil.
+func Wait(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return wait(ctx)
+}
+
+// Handler returns a handler that waits like [Wait] before it calls next. If a request's context
+// ends while it waits, the handler responds with status 503 and does not call next.
+// Handler panics if next is nil.
+//
+// Serve readiness and liveness probes outside of this handler, so that they skip the backlog.
+func Handler(next http.Handler) http.Handler {
+	if next == nil {
+		panic("pace: nil handler")
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if wait(r.Context()) != nil {
+			http.Error(w, "the request ended while it was waiting for CPU time", http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func wait(ctx context.Context) error {
+	// Virtual time has no monotonic reading. Computing takes no time there, and a bubble must
+	// not share channels with the rest of the process.
+	if now := time.Now(); now != now.Round(0) {
+		return process.wait(ctx, now)
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package pace
+
+import (
+	"container/list"
+	"context"
+	"runtime/metrics"
+	"sync"
+	"time"
+)
+
+const (
+	// probeInterval is the least time between the starts of two probes.
+	probeInterval = 10 * time.Millisecond
+	// tolerance is how long the run queue may be before new work waits.
+	tolerance = 100 * time.Millisecond
+	// Waiting work is started in time slices of minSlice to maxSlice.
+	minSlice, maxSlice = 4 * time.Millisecond, 50 * time.Millisecond
+	// A yield that returns within idleYield has found the run queue empty.
+	idleYield = 200 * time.Microsecond
+	// A run queue that does not drain within drainLimit is filled by unpaced goroutines.
+	drainLimit = time.Second
+	// Paced work may then take pacedShare times as long as they do.
+	pacedShare = 20
+	// That holds for recheckAfter times as long as work had to wait for this finding.
+	recheckAfter = 30
+)
+
+// pacer measures the run queue with a probe: a goroutine that yields the processor. Work passes
+// unless the probe is overdue. The probe then serves the backlog in cycles: it starts work for a
+// time slice, and lets the run queue drain. It ends when nobody waits.
+type pacer struct {
+	yield func()
+
+	mu      sync.Mutex
+	waiters list.List // of chan time.Time, which gets the end of the slice
+	probing bool
+	probed  time.Time // when the last probe began
+	// While unpaced goroutines fill the run queue, extra is added to the tolerance and to each slice.
+	extra      time.Duration
+	extraUntil time.Time
+}
+
+func (p *pacer) wait(ctx context.Context, now time.Time) error {
+	p.mu.Lock()
+	if !p.probing && now.Sub(p.probed) >= probeInterval {
+		p.probing, p.probed = true, now
+		go p.probe(now)
+	}
+	if p.waiters.Len() == 0 && now.Sub(p.probed) < tolerance+p.extraAt(now) {
+		p.mu.Unlock()
+		return nil
+	}
+	turn := make(chan time.Time, 1)
+	waiter := p.waiters.PushBack(turn)
+	p.mu.Unlock()
+
+	select {
+	case end := <-turn:
+		// The next one runs when a processor is free. So a slice starts few pieces that compute,
+		// and thousands that wait for I/O.
+		if time.Now().Before(end) {
+			p.startNext(end)
+		}
+		return nil
+	case <-ctx.Done():
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.waiters.Remove(waiter)
+		return ctx.Err()
+	}
+}
+
+// extraAt needs p.mu, except in the probe, which alone writes these fields.
+func (p *pacer) extraAt(now time.Time) time.Duration {
+	if now.Before(p.extraUntil) {
+		return p.extra
+	}
+	return 0
+}
+
+// startNext wakes the first waiter, and reports whether there was one.
+func (p *pacer) startNext(sliceEnd time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first := p.waiters.Front()
+	if first == nil {
+		return false
+	}
+	p.waiters.Remove(first).(chan time.Time) <- sliceEnd
+	if p.waiters.Len() == 0 {
+		p.probed = time.Now() // the backlog is gone, so newcomers pass again
+	}
+	return true
+}
+
+func (p *pacer) probe(begun time.Time) {
+	p.yield()
+	if p.endIfIdle() {
+		return
+	}
+	held := max(0, time.Since(begun)-tolerance-p.extraAt(time.Now()))
+	if p.serve(held) { // so little work has not filled the run queue
+		p.allowForUnpaced(min(held, drainLimit), min(held, drainLimit))
+	}
+	for !p.endIfIdle() {
+		p.serve(p.drain())
+	}
+}
+
+func (p *pacer) endIfIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.probing = p.waiters.Len() > 0
+	return !p.probing
+}
+
+// serve starts waiters for one slice, and reports whether that has cleared the backlog. The slice
+// grows with the time for which they were held, because unpaced goroutines may have used that time.
+func (p *pacer) serve(held time.Duration) (cleared bool) {
+	begun := time.Now()
+	end := begun.Add(min(minSlice+held/2, maxSlice) + p.extraAt(begun))
+	for p.startNext(end) {
+		if p.yield(); !time.Now().Before(end) {
+			break
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.probed.Before(begun)
+}
+
+// drain waits until a processor has nothing to do, and returns how long that took. One quick yield
+// does not show it: all processors may have been preempted at that moment.
+func (p *pacer) drain() time.Duration {
+	begun := time.Now()
+	if p.extraAt(begun) > 0 {
+		return 0
+	}
+	for yields, quick, needed := 1, 0, processors()+1; quick < needed; yields++ {
+		before := time.Now()
+		p.yield()
+		if quick++; time.Since(before) > idleYield {
+			quick = 0
+		}
+		if held := time.Since(begun); held >= drainLimit {
+			p.allowForUnpaced(held/time.Duration(yields), drainLimit)
+			break
+		}
+	}
+	return time.Since(begun)
+}
+
+// allowForUnpaced notes how long the run queue is without paced work, which was held to find that out.
+func (p *pacer) allowForUnpaced(queue, held time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now := time.Now(); p.extraAt(now) == 0 {
+		p.extra, p.extraUntil = pacedShare*queue, now.Add(recheckAfter*held)
+	}
+}
+
+func processors() int {
+	sample := []metrics.Sample{{Name: "/sched/gomaxprocs:threads"}}
+	metrics.Read(sample)
+	return int(sample[0].Value.Uint64())
+}

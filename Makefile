@@ -72,8 +72,8 @@ test-install: ## run the demo from a release archive, and after go install from 
 	scripts/test-install.sh
 
 .PHONY: stores
-stores: ## run docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
-	$(GO) -C $(SQLROW) test -vet=off -run TestPublishedRecipes . -servers
+stores: ## test fence.DB and docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
+	$(GO) -C $(SQLROW) test -vet=off . -servers
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)

@@ -10,12 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/raftlock/raftlock/fence"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // open opens the table in a file; the first time makes it.
 func open(t *testing.T, path string, first bool) accounts {

@@ -1,8 +1,8 @@
 package sqlrow_test
 
 import (
-	"database/sql"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,30 +10,18 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	_ "github.com/go-sql-driver/mysql"
-	_ "github.com/lib/pq"
 )
 
 var servers = flag.Bool("servers", false, "start PostgreSQL, MariaDB and Redis from Debian's packages")
 
-const patience = 2 * time.Minute
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // server has the data and the Unix socket of one database. It opens no TCP port.
 type server struct {
-	t    *testing.T
+	t    testing.TB
 	dir  string
 	user *syscall.Credential
 }
 
-func newServer(t *testing.T) *server {
+func newServer(t testing.TB) *server {
 	if !*servers {
 		t.Skip("needs database servers: make stores")
 	}
@@ -84,26 +72,21 @@ func (s *server) start(cmd *exec.Cmd, stop os.Signal, ping func() error) {
 	}
 }
 
-func connect(t *testing.T, driver, source string) *sql.DB {
-	db, err := sql.Open(driver, source)
-	must(t, err)
-	db.SetMaxIdleConns(writers)
-	t.Cleanup(func() { _ = db.Close() }) // the server may have ended
-	return db
-}
-
-func startPostgreSQL(t *testing.T) *sql.DB {
+// startPostgreSQL returns the data source name. Only benchmarks wait for the disk.
+func startPostgreSQL(t testing.TB) string {
 	const bin = "/usr/lib/postgresql/*/bin/"
 	s := newServer(t)
 	if out, err := s.command(bin+"initdb", "--no-sync", "--no-locale", "-A", "trust", "-U", "postgres", "data").CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
-	db := connect(t, "postgres", "user=postgres dbname=postgres sslmode=disable host="+s.dir)
-	s.start(s.command(bin+"postgres", "-D", "data", "-F", "-h", "", "-k", s.dir), syscall.SIGINT, db.Ping)
-	return db
+	source := "user=postgres dbname=postgres sslmode=disable host=" + s.dir
+	_, fsync := t.(*testing.B)
+	s.start(s.command(bin+"postgres", "-D", "data", fmt.Sprint("--fsync=", fsync), "-h", "", "-k", s.dir), syscall.SIGINT, connect(t, "postgres", source).Ping)
+	return source
 }
 
-func startMariaDB(t *testing.T) *sql.DB {
+// startMariaDB returns the data source name.
+func startMariaDB(t testing.TB) string {
 	s := newServer(t)
 	socket := filepath.Join(s.dir, "socket")
 	source := "root@unix(" + socket + ")/"
@@ -112,11 +95,11 @@ func startMariaDB(t *testing.T) *sql.DB {
 		"--skip-networking", "--skip-grant-tables", "--innodb-flush-log-at-trx-commit=0"), syscall.SIGTERM, admin.Ping)
 	_, err := admin.Exec("CREATE DATABASE shop")
 	must(t, err)
-	return connect(t, "mysql", source+"shop")
+	return source + "shop"
 }
 
 // startRedis returns a function that runs one command.
-func startRedis(t *testing.T) func(args ...string) (string, error) {
+func startRedis(t testing.TB) func(args ...string) (string, error) {
 	s := newServer(t)
 	call := func(args ...string) (string, error) {
 		out, err := s.command("/usr/bin/redis-cli", append([]string{"-e", "-s", "socket"}, args...)...).CombinedOutput()

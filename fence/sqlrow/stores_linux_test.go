@@ -20,10 +20,7 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-const (
-	realToken = int64(1_798_755_018_768_445)
-	writers   = 4
-)
+const writers = 4
 
 // published returns the code blocks under a heading of the page.
 func published(t *testing.T, heading string, want int) (blocks []string) {
@@ -106,11 +103,11 @@ func (r recipe) on(db *sql.DB, blocks []string, level sql.IsolationLevel) store 
 func TestPublishedRecipes(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
 		t.Parallel()
-		checkSQLServer(t, startPostgreSQL(t), published(t, "PostgreSQL", 4), upsert)
+		checkSQLServer(t, connect(t, "postgres", startPostgreSQL(t)), published(t, "PostgreSQL", 4), upsert)
 	})
 	t.Run("MariaDB", func(t *testing.T) {
 		t.Parallel()
-		checkSQLServer(t, startMariaDB(t), published(t, "MySQL and MariaDB", 5), lockThenUpdate)
+		checkSQLServer(t, connect(t, "mysql", startMariaDB(t)), published(t, "MySQL and MariaDB", 5), lockThenUpdate)
 	})
 	t.Run("SQLite", func(t *testing.T) {
 		t.Parallel()

@@ -1,0 +1,148 @@
+package fence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// DB runs fenced transactions on a SQL database. It stores the highest token of each lock in
+// a table of its own, and keeps nothing in memory. It is safe for concurrent use.
+//
+// DB is for exclusive locks. The holders of a read lock or a semaphore have different
+// tokens at the same time, so all but the newest would get [ErrStale].
+type DB struct {
+	options
+	pool    *sql.DB
+	dialect Dialect
+	sql     statements
+	invalid error // of the arguments of NewDB
+}
+
+// NewDB returns a DB that uses the connections of db. It does not contact the database.
+// If an argument is invalid, every method returns an error that says so.
+func NewDB(db *sql.DB, dialect Dialect, opts ...Option) *DB {
+	d := &DB{pool: db, dialect: dialect, options: options{table: defaultTable, idle: defaultIdleTimeout}}
+	for _, opt := range opts {
+		opt(&d.options)
+	}
+	if d.sql, d.invalid = d.statements(dialect); d.invalid == nil && db == nil {
+		d.invalid = errors.New("fence: the database is nil")
+	}
+	return d
+}
+
+// Schema returns the statements of [DB.CreateTable] as a script for a migration tool.
+func Schema(dialect Dialect, opts ...Option) (string, error) {
+	d := NewDB(nil, dialect, opts...)
+	if d.sql.schema == nil {
+		return "", d.invalid
+	}
+	return strings.Join(d.sql.schema, ";\n") + ";\n", nil
+}
+
+// CreateTable creates the table of tokens and the table of [DB.Once], unless they exist.
+// Several processes may call it at the same time.
+func (d *DB) CreateTable(ctx context.Context) error {
+	if d.invalid != nil {
+		return d.invalid
+	}
+	for _, statement := range append([]string{d.sql.probe}, d.sql.schema...) {
+		err := retry(ctx, isCreateConflict, func() error {
+			_, err := d.pool.ExecContext(ctx, statement)
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("fence: create table %s: %w", d.table, d.explain(ctx, err))
+		}
+	}
+	if _, err := scanToken(d.pool.QueryRowContext(ctx, d.sql.read, "")); err != nil { // the name may be that of another table
+		return fmt.Errorf("fence: check the columns of table %s: %w", d.table, err)
+	}
+	return nil
+}
+
+// Tx calls fn in a transaction, for the holder of the lock name. Once fn has begun, no transaction
+// with a lower token for that name commits, even if fn only reads or fails. If the database has
+// seen a higher token, Tx returns [ErrStale] without calling fn.
+//
+// Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
+// or if fn returns an error, which Tx then returns. After an error of the commit itself, the
+// transaction may have committed.
+//
+// Transactions with the same token run in parallel, except in SQLite. The first one with a new
+// token waits for the open transactions of earlier holders; see [WithIdleTimeout].
+//
+// fn must not end the transaction, because later statements would not be fenced. In MySQL, a
+// deadlock or a statement such as ALTER TABLE ends it, so return the errors of your statements.
+//
+// A name has 1 to 256 bytes of UTF-8, without NUL. Names are compared byte by byte.
+func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.Tx) error) error {
+	_, err := call{DB: d, name: name, token: token}.run(ctx, onTx(fn))
+	return err
+}
+
+// Once is like [DB.Tx], but commits at most once for each name and due time. It stores due in
+// the transaction of fn. If that due time is already stored, it returns false and nil without calling fn.
+// Due times may come in any order, and must lie between 1970 and 2262.
+//
+// ran reports whether this call has committed. It is false with any error, even though a failed
+// commit may have taken effect. It is always safe to call Once again.
+func (d *DB) Once(ctx context.Context, name string, token int64, due time.Time, fn func(tx *sql.Tx) error) (ran bool, err error) {
+	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onTx(fn))
+}
+
+// RawTx is like [DB.Tx], for a driver's own API, such as that of pgx. It passes fn the driver's
+// connection, as [sql.Conn.Raw] does, with the transaction open. fn must not begin or end a
+// transaction on the connection, nor use it after returning. A rollback waits until fn has returned.
+func (d *DB) RawTx(ctx context.Context, name string, token int64, fn func(driverConn any) error) error {
+	_, err := call{DB: d, name: name, token: token}.run(ctx, onDriver(fn))
+	return err
+}
+
+// RawOnce is like [DB.Once], with a function as for [DB.RawTx].
+func (d *DB) RawOnce(ctx context.Context, name string, token int64, due time.Time, fn func(driverConn any) error) (ran bool, err error) {
+	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onDriver(fn))
+}
+
+// explain adds the cause to an error of one of the DB's own statements.
+func (d *DB) explain(ctx context.Context, err error) error {
+	try := func(query string) bool {
+		_, err := d.pool.ExecContext(ctx, query)
+		return err == nil
+	}
+	switch {
+	case try("SELECT 1") && !try(d.sql.probe) && ctx.Err() == nil:
+		return fmt.Errorf("the database is not %v; check the dialect given to NewDB: %w", d.dialect, err)
+	case isMissingTable(err):
+		return fmt.Errorf("a table is missing; call CreateTable, or apply fence.Schema: %w", err)
+	}
+	return withContext(ctx, err)
+}
+
+// withContext adds the end of ctx to err, because drivers report it in their own ways.
+func withContext(ctx context.Context, err error) error {
+	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
+		return fmt.Errorf("%w: %w", ended, err)
+	}
+	return err
+}
+
+// retry repeats attempt after errors that are expected to pass, with pauses of half a second in total.
+func retry(ctx context.Context, passes func(error) bool, attempt func() error) error {
+	const longestPause = 32 * time.Millisecond
+	for pause := time.Duration(0); ; pause += time.Millisecond {
+		err := attempt()
+		if err == nil || !passes(err) || pause > longestPause {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package fence
+
+import (
+	"database/sql"
+	"fmt"
+	"regexp"
+	"time"
+)
+
+const (
+	defaultTable       = "raftlock_fences"
+	defaultIdleTimeout = 30 * time.Second // the default TTL of a lock
+	maxIdleTimeout     = 24 * 24 * time.Hour
+)
+
+// tableName leaves room for runsSuffix in PostgreSQL's 63 bytes.
+var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,57}$`)
+
+// An Option configures a [DB].
+type Option func(*options)
+
+type options struct {
+	table     string
+	isolation sql.IsolationLevel
+	idle      time.Duration
+}
+
+// WithTable names the table of tokens, as "table" or "schema.table". The default is "raftlock_fences".
+// The name has up to 58 ASCII letters, digits and underscores. The table of [DB.Once] adds the suffix "_runs".
+func WithTable(name string) Option { return func(o *options) { o.table = name } }
+
+// WithIsolation sets the isolation level of transactions. The default is that of the connection.
+// To use several levels, make a DB for each.
+func WithIsolation(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = level } }
+
+// WithIdleTimeout has the database end a transaction that sends no statement for d, so that a
+// frozen holder does not block its successor. It applies to a healthy holder too. The default is
+// 30 seconds, and zero sets no timeout. A shorter timeout of the connection stays in effect.
+//
+// MySQL rounds d up to whole seconds. SQLite has no such timeout.
+func WithIdleTimeout(d time.Duration) Option { return func(o *options) { o.idle = d } }
+
+// statements validates the options, and returns their SQL.
+func (o options) statements(dialect Dialect) (statements, error) {
+	if !tableName.MatchString(o.table) {
+		return statements{}, fmt.Errorf("fence: invalid table name %.128q: want table or schema.table, of up to 58 letters, digits and underscores", o.table)
+	}
+	if o.idle < 0 || o.idle > maxIdleTimeout {
+		return statements{}, fmt.Errorf("fence: invalid idle timeout %v: want 0 to %v", o.idle, maxIdleTimeout)
+	}
+	switch dialect {
+	case PostgreSQL:
+		return postgresStatements(o.table, o.idle), nil
+	case MySQL:
+		return mysqlStatements(o.table), nil
+	case SQLite:
+		return sqliteStatements(o.table), nil
+	}
+	return statements{}, fmt.Errorf("fence: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
+}

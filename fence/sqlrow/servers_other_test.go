@@ -1,0 +1,15 @@
+//go:build !linux
+
+package sqlrow_test
+
+import "testing"
+
+func startPostgreSQL(t testing.TB) string {
+	t.Skip("needs Debian's PostgreSQL")
+	return ""
+}
+
+func startMariaDB(t testing.TB) string {
+	t.Skip("needs Debian's MariaDB")
+	return ""
+}

@@ -51,8 +51,8 @@
 //
 // Remote programs connect with [client.Dial]: to the name in Join, or to ListenClient.
 // [Member.RegisterService] serves them on your own gRPC server instead. For your HTTP server, there
-// are [Member.HealthHandler], [Member.StatusHandler] and [Member.APIHandler]. With a Secret, the last
-// two need [BehindLogin] or [Member.StatusTLS].
+// are [Member.ReadinessHandler], [Member.HealthHandler], [Member.StatusHandler] and [Member.APIHandler].
+// With a Secret, the last two need [BehindLogin] or [Member.StatusTLS].
 //
 // # In your process
 //

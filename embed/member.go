@@ -48,6 +48,8 @@ type Member struct {
 	watching sync.WaitGroup // the goroutines that watch certs and host
 	outlet   *outlet        // nil when nobody is served outside of the process
 
+	wasReady atomic.Bool // ReadinessHandler has answered 200
+
 	running atomic.Bool // from the end of Open to the call of Close
 	closing sync.Once
 	closed  chan struct{} // closed when close has ended
@@ -169,6 +171,8 @@ func (m *Member) RegisterDiagnostics(registrar grpc.ServiceRegistrar) {
 // HealthHandler answers HTTP requests with status 200 when this member can serve
 // now, otherwise with 503, and the reason as text. An instance that is no member
 // asks a member at most every 200 ms, and repeats that answer meanwhile.
+//
+// Without a quorum, it fails on all instances. For a readiness probe, see [Member.ReadinessHandler].
 func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler() }
 
 // Close ends this instance's part gracefully. With Join, a voter first waits up to LeaveTimeout for

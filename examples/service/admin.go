@@ -16,7 +16,8 @@ func adminHandler(member *embed.Member, password string) http.Handler {
 	mux, registry := http.NewServeMux(), prometheus.NewRegistry()
 	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member), prommetrics.NewJobs(member.Client()))
 	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	mux.Handle("/ready", member.HealthHandler())
+	mux.Handle("/ready", member.ReadinessHandler())
+	mux.Handle("/health", member.HealthHandler())
 	mux.HandleFunc("/livez", func(http.ResponseWriter, *http.Request) {})
 	mux.Handle("/locks", requireLogin(password, member.StatusHandler()))
 	return mux

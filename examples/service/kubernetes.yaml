@@ -86,6 +86,7 @@ spec:
           # Requests arrive for a moment after the pod is deleted. This needs Kubernetes 1.30.
           lifecycle:
             preStop: {sleep: {seconds: 5}}
+          # Holds back a rollout until the pod has joined. It keeps passing if the quorum is lost.
           readinessProbe:
             httpGet: {path: /ready, port: admin}
             periodSeconds: 2
@@ -97,6 +98,7 @@ spec:
             failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: admin}
+            timeoutSeconds: 5 # a traffic spike must not restart the pod
           resources:
             requests: {cpu: 100m, memory: 320Mi}
             limits: {memory: 512Mi}

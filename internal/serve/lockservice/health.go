@@ -62,17 +62,21 @@ func (s *Service) addProblem(health *client.HealthStatus) {
 // HealthHandler answers every request with what the member's health is: status
 // 200 when it serves, otherwise 503, and the reason as text.
 func (s *Service) HealthHandler() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := whileConnected(r)
-		defer cancel()
-		found := s.look(ctx)
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		w.Header().Set("Cache-Control", "no-store")
-		if found.Status != client.HealthStatusServing {
-			w.WriteHeader(http.StatusServiceUnavailable)
-		}
-		_, _ = w.Write([]byte(found.Message + "\n")) // who asked may be gone
-	})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.ServeHealth(w, r) })
+}
+
+// ServeHealth answers one request of HealthHandler, and reports whether the member serves.
+func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request) bool {
+	ctx, cancel := whileConnected(r)
+	defer cancel()
+	found := s.look(ctx)
+	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	w.Header().Set("Cache-Control", "no-store")
+	if found.Status != client.HealthStatusServing {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	_, _ = w.Write([]byte(found.Message + "\n")) // who asked may be gone
+	return found.Status == client.HealthStatusServing
 }
 
 // whileConnected returns a context that ends when the port closes the connection of r. So the limit

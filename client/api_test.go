@@ -56,6 +56,7 @@ var added = []string{
 	"StreamOff",
 	"StreamOn",
 	"TLSFiles",
+	"Token",
 	"Unlimited",
 	"Wanted",
 	"Watch",

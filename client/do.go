@@ -40,6 +40,7 @@ func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx contex
 // panicked, or ended its goroutine. It does not renew: fn's context ends with
 // the TTL, with a cause around ErrLockLost, before the cluster may grant the
 // lock to another. See Do for a lock that is kept, and waited for.
+// [Token] returns the fencing token from fn's context.
 //
 // Calls that share a clientID exclude each other. DoWithLock returns what fn
 // returned, joined with an error around ErrLockLost if the TTL was over first.
@@ -80,6 +81,7 @@ func DoWithLock(
 // NewAutoRenewerFunc.
 //
 // What is said at Do of fn's context and of what is returned holds here too.
+// [Token] returns the fencing token from that context.
 // Calls that share a clientID exclude each other.
 func RunWithLock(
 	ctx context.Context, client RaftLockClient, lockID, clientID string, ttl, interval time.Duration,
@@ -162,12 +164,15 @@ func closeAfterWork(ctx context.Context, c RaftLockClient, handle LockHandle) {
 // heldContext is the context of work under a handle's lock.
 func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, handle LockHandle) context.Context {
 	var set holderSet
+	var token int64
 	if own, ok := handle.(*lockHandle); ok {
 		set = holderSet{own.last()}
 		set.onEnd(cancel) // only the lease corrects its timer after a sleep
 		own.last().releases().Expect(own, work)
+	} else if lock := handle.Lock(); lock != nil {
+		token = lock.Version
 	}
-	return &workContext{Context: work, outer: outerWork(parent), set: set, lookOwn: func() {
+	return &workContext{Context: work, outer: outerWork(parent), set: set, token: token, lookOwn: func() {
 		if !handle.IsHeld() {
 			cancel(errExpired)
 		}

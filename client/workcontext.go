@@ -16,6 +16,7 @@ type workContext struct {
 	context.Context
 	outer   *workContext // of work under another lock, whose end ends this one; may be nil
 	set     holderSet    // empty under a handle of the program
+	token   int64        // of that handle, if set is empty
 	lookOwn func()       // nil unless the work is under a handle
 	whole   *workContext // of the hold, if this one is of Bind
 	wanted  wish

@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pace"
 )
 
 type billFunc func(ctx context.Context, customer string, token int64) error
 
-// apiHandler bills a customer under that customer's lock.
+// apiHandler bills a customer under that customer's lock. In a traffic spike, pace keeps new
+// requests from delaying the cluster's heartbeats and the renewals of locks.
 func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /bills/{customer}", func(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +41,7 @@ func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 			http.Error(w, "billing did not finish", http.StatusServiceUnavailable)
 		}
 	})
-	return mux
+	return pace.Handler(mux)
 }
 
 // writeBill stands for your work. It must stop when ctx ends: the lock may be lost. Send the

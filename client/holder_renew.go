@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/lease"
 	"github.com/raftlock/raftlock/pb"
@@ -91,7 +92,7 @@ func (l *holder) renewWhenDue() {
 		return
 	}
 	begun, life := l.clock.Mark(), l.life()
-	ctx, cancel := l.clock.WithTimeout(life, limit)
+	ctx, cancel := l.clock.WithTimeout(life, runqueue.Stretch(limit))
 	defer cancel()
 	err := l.hedges.attempt(ctx, life, func(ctx context.Context) error { return l.renew(ctx, ttl) })
 	took := l.clock.Since(begun)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/lease"
 )
 
@@ -241,7 +242,7 @@ func (r *autoRenewer) renew(ctx context.Context, interval time.Duration, held bo
 	if tells || !held {
 		limit := interval // the lock is over, and a renewal can only tell why
 		if tells {
-			limit = lease.AttemptLimit(left, interval, r.ttl)
+			limit = min(left, runqueue.Stretch(lease.AttemptLimit(left, interval, r.ttl)))
 		}
 		limited, cancel := r.clock.WithTimeout(ctx, limit)
 		defer cancel()

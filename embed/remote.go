@@ -23,6 +23,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -141,7 +142,7 @@ func (c *Config) dialingCertificates(log *slog.Logger) (*certs.Source, error) {
 func (r *remote) awaitCluster(ctx context.Context) {
 	logged := time.Now()
 	for {
-		asking, cancel := context.WithTimeout(ctx, readyLimit)
+		asking, cancel := context.WithTimeout(ctx, runqueue.Stretch(readyLimit))
 		_, err := r.locks.Health(asking, &client.HealthRequest{})
 		cancel()
 		if err == nil {

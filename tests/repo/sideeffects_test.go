@@ -62,6 +62,7 @@ var knownVariables = map[string]string{
 	"internal/model/frame.spareForwards":             "has only zeroed memory; frames are made and dropped in different packages",
 	"schedule.groups":                                "lets the jobs of one client share a watch; an entry ends with its last call of Run",
 	"pace.process":                                   "queues work for the run queue, of which a process has one",
+	"internal/base/runqueue.process":                 "measures the run queue, of which a process has one",
 	"client.processID":                               "caches the names of the host and of the process",
 	"internal/base/clock.suspends":                   "caches a reading of the kernel, which is the same for the whole process",
 	"internal/adapter/walstore.setSegmentSize":       "sets, once, what only the WAL package's own variable can say; documented there and in embed",

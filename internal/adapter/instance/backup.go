@@ -53,7 +53,7 @@ func (in *Instance) sendBackup(ctx context.Context, s raftlock.PeerStream, k *kn
 // isConfirmed reports whether the node has all that a majority had a moment ago. A view does not
 // show that: a leader that is cut off keeps its last one for a while.
 func (in *Instance) isConfirmed(ctx context.Context, k *knowledge) bool {
-	ctx, cancel := context.WithTimeout(ctx, in.reportTimeout/2)
+	ctx, cancel := context.WithTimeout(ctx, in.reportTimeout()/2)
 	defer cancel()
 	return in.hasLeader(k) && k.seat.serves() && k.seat.loop.CatchUp(ctx)
 }

@@ -16,8 +16,8 @@ func (in *Instance) listedAnswers(own *autopilot.Report) (answers []autopilot.An
 	for _, addr := range in.mu.listed {
 		switch a := in.mu.answers[addr]; {
 		case a.pending:
-			complete = complete && (addr == in.mu.Address || time.Since(a.at) >= in.reportTimeout/2)
-		case time.Since(a.at) < 3*in.reportTimeout:
+			complete = complete && (addr == in.mu.Address || time.Since(a.at) >= in.reportTimeout()/2)
+		case time.Since(a.at) < 3*in.reportTimeout():
 			answers = append(answers, a.Answer)
 		}
 	}

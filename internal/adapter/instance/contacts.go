@@ -67,12 +67,12 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message) error {
 }
 
 // contacts returns the instances that were heard lately, the latest first.
-func (in *Instance) contacts() []contact { return in.heardWithin(in.reportTimeout) }
+func (in *Instance) contacts() []contact { return in.heardWithin(in.reportTimeout()) }
 
 func (in *Instance) heardWithin(d time.Duration) []contact {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= 4*in.reportTimeout }) // until then, the same report is no news
+	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= 4*in.reportTimeout() }) // until then, the same report is no news
 	all := slices.SortedFunc(maps.Values(in.mu.heard), func(a, b contact) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.Name, b.Name)) })
 	return slices.DeleteFunc(all, func(c contact) bool { return time.Since(c.at) >= d })
 }

@@ -17,7 +17,7 @@ import (
 // lookForOriginal asks the addresses behind Join, and the last one of this directory. Silent
 // addresses hold the seat back only for a moment: hear notices an original later, too.
 func (in *Instance) lookForOriginal(lastAddress string) {
-	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout/2)
+	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout()/2)
 	defer cancel()
 	var both sync.WaitGroup
 	if lastAddress != "" {

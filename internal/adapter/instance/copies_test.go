@@ -25,7 +25,7 @@ func TestVoterIsNotReadyWhileItLooksForAnOriginal(t *testing.T) {
 		s.check(err)
 		select {
 		case <-voter.Ready():
-		case <-time.After(voter.reportTimeout):
+		case <-time.After(voter.reportTimeout()):
 			t.Fatal("a silent address keeps the voter from becoming ready")
 		}
 		if !chans.IsClosed(voter.unique) {

@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
@@ -80,8 +81,9 @@ type Instance struct {
 	life    *lifetime.Lifetime
 	log     *slog.Logger
 	started time.Time
-	// An instance reports once an interval, or see reportPause. An answer may take reportTimeout, and counts for as long.
-	interval, reportTimeout time.Duration
+	// An instance reports once an interval, or see reportPause.
+	interval, usualTimeout time.Duration
+	allowance              atomic.Int64 // of its node, as of the last turn
 
 	processID uint64
 	hadSeat   bool          // at its start
@@ -162,15 +164,23 @@ func (in *Instance) update(change func(*knowledge)) {
 	change(&in.mu.knowledge)
 }
 
+// stretch allows for a busy process, and at a leader for a busy quorum.
+func (in *Instance) stretch(timeout time.Duration) time.Duration {
+	return max(runqueue.Stretch(timeout), timeout+time.Duration(in.allowance.Load()))
+}
+
+// reportTimeout is how long an answer may take, and how long it counts.
+func (in *Instance) reportTimeout() time.Duration { return in.stretch(in.usualTimeout) }
+
 // hasLeader reports whether a leader's view has come lately.
-func (in *Instance) hasLeader(k *knowledge) bool { return time.Since(k.viewAt) < in.reportTimeout }
+func (in *Instance) hasLeader(k *knowledge) bool { return time.Since(k.viewAt) < in.reportTimeout() }
 
 // Open starts an instance, and does not wait for others. On an error nothing stays open.
 func Open(cfg Config) (*Instance, error) {
 	cfg.setDefaults()
 	election := time.Duration(cfg.Node.ElectionTicks) * cfg.Node.TickInterval
 	in := &Instance{
-		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, reportTimeout: max(4*election, 2*time.Second),
+		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, usualTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), tasks: make(chan func() error), ready: make(chan struct{}), done: make(chan struct{}),
 		polls: map[string]*poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
 	}
@@ -266,6 +276,11 @@ func inTurn[T any](in *Instance, task func() (T, error)) (none T, _ error) {
 }
 
 func (in *Instance) turn() error {
+	var allowance time.Duration
+	if s := in.currentSeat(); s != nil {
+		allowance = s.loop.Allowance()
+	}
+	in.allowance.Store(int64(allowance))
 	in.judgeAnswers()
 	in.lead()
 	k := in.currentState()
@@ -284,7 +299,7 @@ func (in *Instance) turn() error {
 	}
 	in.noteReady(&k)
 	in.logChanges()
-	if since := time.Since(in.surveyed); k.KnowsCluster || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout {
+	if since := time.Since(in.surveyed); k.KnowsCluster || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout() {
 		return nil
 	}
 	_, err := in.tryFounding(nil)

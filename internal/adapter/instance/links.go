@@ -42,7 +42,7 @@ func (in *Instance) closeIdleLinks() {
 	var idle []*link
 	in.mu.Lock()
 	for addr, l := range in.mu.links {
-		if l.users == 0 && time.Since(l.usedAt) > 2*in.reportTimeout-in.interval {
+		if l.users == 0 && time.Since(l.usedAt) > 2*in.reportTimeout()-in.interval {
 			idle = append(idle, l)
 			delete(in.mu.links, addr)
 		}
@@ -102,7 +102,7 @@ func (in *Instance) askOverLink(ctx context.Context, addr string) (answer *proto
 
 // dial opens a stream with a first question. After a success, the caller closes the stream.
 func (in *Instance) dial(ctx context.Context, addr string, question *protocol.Message) (*protocol.Conversation, *protocol.Message, error) {
-	dialing, cancel := context.WithTimeout(ctx, in.reportTimeout)
+	dialing, cancel := context.WithTimeout(ctx, in.reportTimeout())
 	defer cancel()
 	s, err := in.cfg.Transport.Dial(dialing, addr)
 	if err != nil {
@@ -119,7 +119,7 @@ func (in *Instance) dial(ctx context.Context, addr string, question *protocol.Me
 }
 
 func (in *Instance) talk(ctx context.Context, c *protocol.Conversation, question *protocol.Message) (*protocol.Message, error) {
-	limit := in.reportTimeout
+	limit := in.reportTimeout()
 	if question.Init != nil {
 		limit *= 10 // the founder asks all others, and writes
 	}

@@ -39,7 +39,7 @@ func (in *Instance) logChanges() {
 	case waited >= grace && time.Since(l.warnedAt) >= warnInterval:
 		l.warnedAt = time.Now()
 		in.log.Warn("this instance waits for a cluster", "reason", why)
-	case waited >= in.reportTimeout && !k.KnowsCluster && !l.askedForInit:
+	case waited >= in.reportTimeout() && !k.KnowsCluster && !l.askedForInit:
 		l.askedForInit = true
 		in.log.Info("this instance waits for a cluster", "reason", why)
 	}

@@ -42,7 +42,7 @@ func (in *Instance) lead() {
 		return
 	}
 	idle := in.pilot == nil || in.pilot.collect() // first, so that the roster has the last step
-	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout/2)
+	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout()/2)
 	defer cancel()
 	if !k.seat.loop.CatchUp(ctx) {
 		return
@@ -89,7 +89,7 @@ func (p *pilot) collect() bool {
 
 func (in *Instance) observe(k *knowledge, seen replica.Contacts) *autopilot.State {
 	state := &autopilot.State{
-		Want: in.cfg.Voters, Grace: in.cfg.Grace, ReportTimeout: in.reportTimeout, Leader: k.Name, Instances: []autopilot.Report{*in.report(k)},
+		Want: in.cfg.Voters, Grace: in.stretch(in.cfg.Grace), ReportTimeout: in.reportTimeout(), Leader: k.Name, Instances: []autopilot.Report{*in.report(k)},
 	}
 	for _, c := range in.contacts() {
 		state.Instances = append(state.Instances, c.Report)
@@ -173,7 +173,7 @@ func requestFor(step autopilot.Step, seen replica.Contacts) *membership.Request 
 
 // change reports whether a step is known to be made.
 func (in *Instance) change(s *seat, req *membership.Request, step autopilot.Step) bool {
-	ctx, cancel := context.WithTimeout(in.life.Ctx, 4*in.reportTimeout)
+	ctx, cancel := context.WithTimeout(in.life.Ctx, 4*in.reportTimeout())
 	defer cancel()
 	audit := in.cfg.Audit.With("leader", in.Name(), "action", step.Action, "member", step.Name, "why", step.Why())
 	audit.Debug("voters", "result", "asked")

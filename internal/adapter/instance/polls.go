@@ -48,7 +48,7 @@ func (in *Instance) lookUp() {
 				strangers = slices.DeleteFunc(strangers, func(addr string) bool { return addr == c.Address })
 			}
 			in.survey(in.life.Ctx, strangers, askAll)
-			pause = in.reportTimeout / 2
+			pause = in.reportTimeout() / 2
 		case k.conflict != "", in.cfg.Relocate != nil && !k.located: // a later answer of DNS may settle that
 			in.refreshListed()
 		}
@@ -116,7 +116,7 @@ func (in *Instance) reportPause(k *knowledge) time.Duration {
 func (in *Instance) takeView(v *protocol.View) {
 	k := &in.mu.knowledge
 	k.view, k.viewAt, k.Roster = *v, time.Now(), v.Index
-	k.viewDue = k.viewAt.Add(in.reportPause(k) + in.interval)
+	k.viewDue = k.viewAt.Add(in.reportPause(k) + in.stretch(in.interval))
 }
 
 // wantedPolls names the leader. Once its view is overdue, it names others, too. An address is
@@ -192,7 +192,7 @@ func (in *Instance) poll(ctx context.Context, addr string, p *poll) {
 		}
 		switch {
 		case !p.urgent.Load():
-			pause = min(2*pause, in.reportTimeout)
+			pause = min(2*pause, in.usualTimeout)
 		case answer.Err != nil:
 			pause = 2 * in.interval
 		case leader && viewed:

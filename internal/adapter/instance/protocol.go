@@ -49,7 +49,7 @@ func (in *Instance) message() *protocol.Message {
 
 // accept serves a stream of another instance, or gives it to the node.
 func (in *Instance) accept(s raftlock.PeerStream) {
-	idle := time.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = s.Close() })
+	idle := time.AfterFunc(in.stretch(bootstrap.HandshakeTimeout), func() { _ = s.Close() })
 	defer idle.Stop()
 	c := &protocol.Conversation{PeerStream: s}
 	frame, err := c.Listen()
@@ -79,7 +79,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 			in.tunnels.Carry(s, question.From.Address)
 			return
 		}
-		idle.Reset(2 * in.reportTimeout)
+		idle.Reset(2 * in.reportTimeout())
 	}
 }
 

@@ -33,7 +33,7 @@ func (in *Instance) holdsRolloutBack(k *knowledge) (awaited []string) {
 // unheardVoters returns the voters that have not answered an instance that has just started.
 // The leader may not yet miss one that has died a moment before.
 func (in *Instance) unheardVoters(k *knowledge) []autopilot.Seat {
-	if time.Since(in.started) >= in.reportTimeout {
+	if time.Since(in.started) >= in.reportTimeout() {
 		return nil
 	}
 	heard := in.contacts()

@@ -58,7 +58,7 @@ func changeNotes(v *protocol.View) (notes []string) {
 
 // sharedAddress describes another running instance that advertises this one's address, or is "".
 func (in *Instance) sharedAddress(k *knowledge) string {
-	for _, c := range in.heardWithin(2 * in.reportTimeout) { // such a one is asked again only when its last answer is outdated
+	for _, c := range in.heardWithin(2 * in.reportTimeout()) { // such a one is asked again only when its last answer is outdated
 		if c.Address == k.Address {
 			return autopilot.SharedAddress(in.report(k), &c.Report).Error()
 		}

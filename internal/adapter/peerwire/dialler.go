@@ -192,6 +192,7 @@ func (t *Transport) open(ctx context.Context, link *link, addr string) (*stream,
 		end()
 		return nil, err
 	}
+	link.expireIfSilent(diallerPingAfter + diallerPingAnswer)
 	s := &stream{call: call, link: link, peer: addr, cancel: end, trust: func() {}}
 	if link.secured != nil {
 		s.speaksFor = func(name, addr string) error { return t.speaksFor(link.secured, name, addr) }

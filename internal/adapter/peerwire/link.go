@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 // link is one connection to a peer, below gRPC. It adds to a net.Conn a Close
@@ -47,6 +48,9 @@ type link struct {
 	called atomic.Bool
 	// heard says that the peer has sent something.
 	heard atomic.Bool
+	// heardAt is when it has last done so, counted from made.
+	heardAt atomic.Int64
+	made    time.Time
 	// allowance is how many bytes may be read in all; 0 is any number. read counts them.
 	allowance atomic.Int64
 	read      int64
@@ -61,7 +65,7 @@ type link struct {
 }
 
 func newLink(tcp net.Conn, forget func(*link)) *link {
-	return &link{Conn: tcp, tcp: tcp, forget: forget, gone: make(chan struct{})}
+	return &link{Conn: tcp, tcp: tcp, forget: forget, gone: make(chan struct{}), made: time.Now()}
 }
 
 // RemoteAddr is never nil, even if the host's listener does not know the address.
@@ -71,6 +75,7 @@ func (l *link) Read(p []byte) (int, error) {
 	n, err := l.Conn.Read(p)
 	if n > 0 {
 		l.heard.Store(true)
+		l.heardAt.Store(int64(time.Since(l.made)))
 	}
 	if allowed := l.allowance.Load(); allowed > 0 {
 		if l.read += int64(n); l.read > allowed {
@@ -160,6 +165,31 @@ func (l *link) expireIn(d time.Duration) {
 	if d > 0 && !l.mu.closed {
 		l.mu.expiry = time.AfterFunc(d, func() { _ = l.Close() })
 	}
+}
+
+// expireIfSilent closes the link when nothing has arrived for d, until expireIn is called. gRPC
+// sends the pings, but its own timeout cannot allow for a busy process.
+func (l *link) expireIfSilent(d time.Duration) {
+	l.expireIn(0)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.mu.closed {
+		return
+	}
+	var timer *time.Timer
+	timer = time.AfterFunc(d, func() {
+		left := runqueue.Stretch(d) - (time.Since(l.made) - time.Duration(l.heardAt.Load()))
+		if left <= 0 {
+			l.note(errors.New("the peer does not answer"))
+			_ = l.Close()
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.mu.expiry == timer {
+			timer.Reset(min(left, d))
+		}
+	})
+	l.mu.expiry = timer
 }
 
 // Close breaks the connection. It does not wait for the peer, even if the host's listener has TLS.

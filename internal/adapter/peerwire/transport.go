@@ -185,7 +185,7 @@ func (t *Transport) receive(call grpc.ServerStream) error {
 	if err := call.SendHeader(nil); err != nil {
 		return status.Error(codes.Unavailable, "peerwire: the stream is gone")
 	}
-	info.link.expireIn(0)
+	info.link.expireIfSilent(acceptorPingAfter + acceptorPingAnswer)
 	host := cmp.Or(info.link.host, from.Addr.String()) // with the port, each error would be new to the log
 	s := &stream{call: call, link: info.link, peer: host, cancel: func() {}, trust: trust}
 	if shown, ok := info.AuthInfo.(credentials.TLSInfo); ok {

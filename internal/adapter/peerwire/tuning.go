@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 const (
@@ -54,7 +55,7 @@ func serverOptions(creds credentials.TransportCredentials, limits limits) []grpc
 		grpc.WriteBufferSize(ioBuffer),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			Time:    acceptorPingAfter,
-			Timeout: acceptorPingAnswer,
+			Timeout: acceptorPingAnswer + runqueue.MaxAllowance, // see link.expireIfSilent
 		}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
 			MinTime:             diallerPingAfter / 2,
@@ -85,7 +86,7 @@ func dialOptions(dial dialFunc, addr string) []grpc.DialOption {
 		grpc.WithWriteBufferSize(ioBuffer),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:    diallerPingAfter,
-			Timeout: diallerPingAnswer,
+			Timeout: diallerPingAnswer + runqueue.MaxAllowance, // see link.expireIfSilent
 		}),
 		grpc.WithDefaultCallOptions(
 			grpc.ForceCodecV2(codec{}),

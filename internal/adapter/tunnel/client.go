@@ -9,8 +9,10 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
@@ -31,6 +33,9 @@ func (t *Tunnels) dialThroughTunnels() (client.Client, error) {
 	cfg.Endpoints, cfg.Stream = []string{string(t.own)}, t.cfg.Stream
 	cfg.Logger, cfg.RequestTimeout = t.cfg.Service.Logger, t.cfg.RequestTimeout
 	own := []grpc.DialOption{grpc.WithContextDialer(t.dial), grpc.WithTransportCredentials(tunnelCredentials{insecure.NewCredentials()})}
+	// gRPC's timeouts cannot follow the scheduling delay. Those of the peer stream do, and come first.
+	cfg.KeepAlive.Timeout += runqueue.MaxAllowance
+	own = append(own, grpcclient.WithDialTimeout(cfg.DialTimeout+runqueue.MaxAllowance))
 	if len(t.cfg.DialOptions) > 0 {
 		cfg.DialOptions = slices.Concat(t.cfg.DialOptions, own) // a tunnel works with no other dialer, and no second TLS
 	}

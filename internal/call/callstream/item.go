@@ -1,7 +1,6 @@
 package callstream
 
 import (
-	"runtime"
 	"slices"
 	"time"
 
@@ -121,18 +120,4 @@ func (o *outbox) take() [][]byte {
 	frames := append(o.full, o.last)
 	*o = outbox{last: make([]byte, 0, min(2*o.bytes, maxFrame+1024))}
 	return frames
-}
-
-// gather yields the processor as long as more is queued. So goroutines that were woken
-// together share a message.
-func gather(queued func() int) {
-	before := queued()
-	for range 16 {
-		runtime.Gosched()
-		now := queued()
-		if now == before {
-			return
-		}
-		before = now
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/inflight"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -362,7 +363,7 @@ func (x *session) write() error {
 		case <-x.wire.Context().Done():
 			return x.wire.Context().Err()
 		}
-		gather(x.queued)
+		runqueue.Gather(1, x.queued)
 		next = x.takeReplies()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -93,7 +94,7 @@ func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
 			return nil
 		}
 		s.pacer.wait()
-		gather(s.queuedBytes)
+		runqueue.Gather(1, s.queuedBytes)
 		frames, taken := s.takeBatch()
 		s.pacer.sends(taken)
 		for _, items := range frames {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -49,7 +50,7 @@ func (x *exchange) attemptTimeout(ctx context.Context, others int) time.Duration
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, deadline.Sub(x.Sent))
 	}
-	return max(limit/2, time.Millisecond)
+	return runqueue.Stretch(max(limit/2, time.Millisecond))
 }
 
 // tryUnary makes an attempt at x.at.
@@ -203,7 +204,7 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 	f, unfit := failureOfStatus(err, sent)
 	timedOut := f.Code == pb.ErrorCode_TIMEOUT
 	if deadline, _ := ctx.Deadline(); x.client.ranOut(ctx) {
-		unfit = unfit || timedOut && x.Wait == 0 && x.took >= min(suspectAfter, deadline.Sub(x.Sent)/2)
+		unfit = unfit || timedOut && x.Wait == 0 && x.took >= runqueue.Stretch(min(suspectAfter, deadline.Sub(x.Sent)/2))
 	} else {
 		x.at.health.clear(suspect, silent)
 	}

@@ -114,12 +114,17 @@ func IsDirect(name string) bool {
 // fixed, because gRPC would send a ping after each answer to estimate it.
 const window = 1 << 20
 
-func dialOptions(cfg *Config, tap *wiretap) []grpc.DialOption {
+// WithDialTimeout bounds each attempt to connect.
+func WithDialTimeout(timeout time.Duration) grpc.DialOption {
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay = 100 * time.Millisecond
-	reconnect.MaxDelay = min(maxReconnect, cfg.DialTimeout) // a longer one would lengthen the attempts, too
+	reconnect.MaxDelay = min(maxReconnect, timeout) // a longer one would lengthen the attempts, too
+	return grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: timeout})
+}
+
+func dialOptions(cfg *Config, tap *wiretap) []grpc.DialOption {
 	options := []grpc.DialOption{
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: cfg.DialTimeout}),
+		WithDialTimeout(cfg.DialTimeout),
 		grpc.WithKeepaliveParams(cfg.KeepAlive),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(cfg.MaxMessageSize),

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
+
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 // A lane says which of an endpoint's two connections a call uses. What keeps a holder's
@@ -133,7 +135,7 @@ func (c *Client) sendOn(ctx context.Context, e *endpoint, conn *grpc.ClientConn,
 // its own connection is up again.
 func (c *Client) untilUp(ctx context.Context, own *grpc.ClientConn) (context.Context, func()) {
 	borrowed, leave := context.WithCancel(ctx)
-	overdue := c.clock.AfterFunc(suspectAfter, func() {
+	overdue := c.clock.AfterFunc(runqueue.Stretch(suspectAfter), func() {
 		state := own.GetState()
 		for state != connectivity.Ready && own.WaitForStateChange(borrowed, state) {
 			state = own.GetState()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -185,7 +186,7 @@ func (c *Client) keepPinging(e *endpoint, p *pinger) {
 		}
 		ctx, done := e.pingContext(p)
 		l := e.pingLane(p)
-		better := c.betterThan(ctx, e, l, lead+pingTimeout, &alone)
+		better := c.betterThan(ctx, e, l, lead+runqueue.Stretch(pingTimeout), &alone)
 		done()
 		if l == lanePassing && e.pingLane(p) != l {
 			better = nil // something has got ahead of the ping; the next one decides

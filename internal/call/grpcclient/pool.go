@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/input"
 )
 
@@ -125,7 +126,7 @@ func (p *pool) snapshot() []*endpoint {
 // after a pause, so that it does not flood a member that ends every connection.
 // After maxWait, a spare that is up counts as connected.
 func (p *pool) settle(ctx context.Context, list []*endpoint, l lane, maxWait time.Duration) {
-	ctx, cancel := p.clock.WithTimeout(ctx, p.cfg.DialTimeout)
+	ctx, cancel := p.clock.WithTimeout(ctx, runqueue.Stretch(p.cfg.DialTimeout))
 	defer cancel()
 	for begun := p.clock.Now(); ctx.Err() == nil; {
 		round := wakeInterval

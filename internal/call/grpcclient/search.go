@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -20,7 +21,7 @@ import (
 // waits leave only for a member that serves: others may have fallen silent, too. alone
 // counts the answers without a leader: a new one is not heard of everywhere at once.
 func (c *Client) betterThan(ctx context.Context, e *endpoint, l lane, patience time.Duration, alone *int) *endpoint {
-	ctx, cancel := c.clock.WithTimeout(ctx, patience+pingTimeout)
+	ctx, cancel := c.clock.WithTimeout(ctx, patience+runqueue.Stretch(pingTimeout))
 	var pings sync.WaitGroup
 	defer pings.Wait()
 	defer cancel()

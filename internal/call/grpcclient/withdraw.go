@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -77,7 +78,7 @@ func (c *Client) withdraw(caller context.Context, key withdrawal.Key, asker uint
 			<-copied
 		}
 	}()
-	call, stop := c.clock.WithTimeout(ctx, withdrawLimit)
+	call, stop := c.clock.WithTimeout(ctx, runqueue.Stretch(withdrawLimit))
 	defer stop()
 	overdue := false
 	for failures := 0; ctx.Err() == nil; failures++ {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -186,7 +187,7 @@ const (
 // catchUp reports whether this member knows all changes of the members that were made
 // before. It asks a majority.
 func (p *Peers) catchUp() bool {
-	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, catchUpLimit)
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, runqueue.Stretch(catchUpLimit))
 	defer cancel()
 	return p.loop.CatchUp(ctx)
 }
@@ -204,7 +205,7 @@ func (p *Peers) admit(theirs *bootstrap.Hello) error {
 		p.admitting.Add(-1)
 		return fmt.Errorf("admit %s: too many ask for a place at once", theirs.Name)
 	}
-	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, runqueue.Stretch(admitLimit))
 	defer cancel()
 	done := make(chan error, 1)
 	p.life.Go("admit a new member", func() {
@@ -229,7 +230,7 @@ func (p *Peers) bind(theirs *bootstrap.Hello) error {
 	if err := p.stillWaits(p.life.Ctx, theirs); err != nil {
 		return fmt.Errorf("admit %s: %w", theirs.Name, err)
 	}
-	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, runqueue.Stretch(admitLimit))
 	defer cancel()
 	bind := membership.Change{Kind: membership.Bind, Name: theirs.Name, Since: place.Since, Node: theirs.Incarnation}
 	if f, _ := p.loop.ChangeMembers(ctx, &membership.Request{Change: bind}); f != nil { // f says why ctx has ended

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
@@ -31,7 +32,7 @@ func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (
 
 // greetWith is greet with a value for Hello.Diagnostics.
 func (p *Peers) greetWith(ctx context.Context, name string, why bootstrap.Purpose, diagnostics []byte) (Stream, bootstrap.Hello, error) {
-	ctx, cancel := p.life.Clock.WithTimeout(ctx, bootstrap.GreetLimit)
+	ctx, cancel := p.life.Clock.WithTimeout(ctx, runqueue.Stretch(bootstrap.GreetLimit))
 	defer cancel()
 	addr, err := p.Address(name)
 	if err != nil {
@@ -241,7 +242,7 @@ const maxLine = 1000
 // welcome takes a peer's hello and answers it. The error is that of the
 // refusal, also when the peer has been told. The hello comes with that error, and with no other.
 func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
-	timer := p.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, func() { _ = stream.Close() })
+	timer := p.life.Clock.AfterFunc(runqueue.Stretch(bootstrap.HandshakeTimeout), func() { _ = stream.Close() })
 	defer timer.Stop()
 	b, err := stream.Recv()
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -44,7 +45,7 @@ func (p *Peers) emptyPlace(theirs *bootstrap.Hello) error {
 	if _, recent := made.last[theirs.Name]; recent {
 		return fmt.Errorf("it has lost its data twice within %v: check its volume", readmitPause)
 	}
-	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, admitLimit)
+	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, runqueue.Stretch(admitLimit))
 	defer cancel()
 	// The tenancy is read before the dial, so a late request cannot replace a later member.
 	seen, err := loop.Look(ctx, p.loop, (*replica.Replica).Contacts)

@@ -44,7 +44,9 @@ func (l *Loop) BeginBurst() { l.inbox.burst(1) }
 func (l *Loop) EndBurst() { l.inbox.burst(-1) }
 
 // Patience is how long a call of this member usually waits to be proposed.
-func (l *Loop) Patience() time.Duration { return min(replica.HoldLimit, l.cfg.RequestTimeout) }
+func (l *Loop) Patience() time.Duration {
+	return min(replica.HoldLimit+l.Allowance(), l.cfg.RequestTimeout)
+}
 
 // Await hands a call to the loop and waits. Without a failure, the reply is in the call.
 // If ctx ends first, the error is ctx's, and the failure says whether the command may

@@ -1,7 +1,6 @@
 package loop
 
 import (
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/frame"
 )
@@ -21,8 +21,6 @@ type inbox struct {
 	// It is never closed.
 	wake chan struct{}
 	room *sync.Cond // signalled when peers' frames have been taken
-
-	crowded int // turns for which gather does not yield; belongs to the loop
 
 	mu struct {
 		sync.Mutex
@@ -194,32 +192,7 @@ func (in *inbox) receive(f received, flow *Stream, size int) bool {
 
 // gather yields the processor, so that callers who were just answered can call again before
 // the turn. Otherwise they split into two alternating groups, which halves the throughput.
-// It yields at least twice, and as long as calls keep coming.
-//
-// With tens of thousands of callers, yielding takes long and delays heartbeats. Then gather
-// does nothing for the next turns.
-func (in *inbox) gather() {
-	const most, late, turns = 16, 10 * time.Millisecond, 100
-	if in.crowded > 0 {
-		in.crowded--
-		return
-	}
-	begun := in.clock.Now()
-	runtime.Gosched()
-	before := in.waiting()
-	for range most {
-		if in.clock.Now().Sub(begun) > late {
-			in.crowded = turns
-			return
-		}
-		runtime.Gosched()
-		now := in.waiting()
-		if now == before {
-			return
-		}
-		before = now
-	}
-}
+func (in *inbox) gather() { runqueue.Gather(2, in.waiting) }
 
 func (in *inbox) waiting() int {
 	in.mu.Lock()

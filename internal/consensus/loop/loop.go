@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/raftlog"
@@ -63,6 +64,8 @@ type Loop struct {
 	waitsFor atomic.Pointer[string] // why run has not begun
 	slept    atomic.Int64           // see Slept
 	term     atomic.Uint64          // the latest; unlike the view, it stays after Close
+
+	allowance atomic.Int64
 
 	// What belongs to the goroutine of run.
 	log      *raft.MemoryStorage
@@ -161,6 +164,9 @@ func (l *Loop) DialRefused(peer uint64, roundTrip time.Duration) {
 // call, the answer may be older than this member's clock shows.
 func (l *Loop) Slept() time.Duration { return time.Duration(l.slept.Load()) }
 
+// Allowance is that of the replica, as of the last turn.
+func (l *Loop) Allowance() time.Duration { return time.Duration(l.allowance.Load()) }
+
 // Term is the member's term as of the last turn; 0 before the first one.
 func (l *Loop) Term() uint64 { return l.term.Load() }
 
@@ -199,6 +205,8 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		}
 		pulse.Restart()
 		r.Begin(now)
+		r.SetDelay(runqueue.Delay())
+		l.allowance.Store(int64(r.Allowance()))
 		if mark, slept := clock.CountSleep(awake); slept > 0 { // after take: no call of this turn was sent later
 			awake = mark
 			l.slept.Add(int64(slept))

@@ -51,9 +51,11 @@
 //     follower, so the follower's callers should move.
 //   - markHoldingBack: RejectHint of MsgApp and MsgHeartbeat says that a renewal may be
 //     uncommitted, so the follower must not count this time as cluster time.
+//   - tellDelay: LogTerm and RejectHint of MsgHeartbeatResp carry a busy sender's scheduling delay.
 //
 // We change when things happen:
 //
+//   - skipsTick: on a busy host, raft gets fewer ticks, and the messages of Pulse fill the gaps.
 //   - holdVoteRequests: requests for votes leave only when the candidate's term and log are on
 //     disk. We assume that raft puts that write into the same Ready as the requests.
 //   - pausesElection: raft gets no ticks while a vote waits for a slow disk. We assume that it

@@ -37,11 +37,11 @@ func (r *Replica) DialRefused(peer uint64, roundTrip time.Duration) {
 	if rank < 0 {
 		return
 	}
-	turn := r.cfg.Tick + roundTrip
+	turn := r.cfg.Tick + roundTrip + r.Allowance()/4
 	r.early = earlyCampaign{
 		next:  r.now.Add(turn/4 + time.Duration(rank)*turn), // the first gives the others time to notice
 		every: time.Duration(len(voters)) * turn,
-		until: r.now.Add(time.Duration(r.cfg.ElectionTicks) * r.cfg.Tick),
+		until: r.now.Add(time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick + r.Allowance()),
 	}
 }
 

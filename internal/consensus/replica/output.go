@@ -66,6 +66,7 @@ func (r *Replica) send(m *raftpb.Message) {
 	default:
 		r.tellHoldingBack(m)
 		r.tellSilence(m)
+		r.tellDelay(m)
 		r.notices.toPeer(m, r.now, &r.out)
 	}
 }

@@ -52,19 +52,31 @@ func (r *Replica) noteStanding() {
 // The messages commit nothing, confirm no read, and do not count as time in contact (rule 10).
 // So it does no harm if they are late.
 func (r *Replica) Pulse() (messages []*raftpb.Message) {
-	s, self := r.pulse.standing.Load(), r.cfg.Self
+	s := r.pulse.standing.Load()
 	if s == nil || s.lead == 0 || r.pulse.debt.Load() >= int64(stallTimeouts*r.cfg.ElectionTicks) {
 		return nil
 	}
 	r.pulse.debt.Add(1)
+	messages = s.heartbeats(r.cfg.Self)
+	for _, m := range messages {
+		if m.GetType() == raftpb.MsgHeartbeat {
+			markHoldingBack(m)
+		}
+	}
+	return messages
+}
+
+// heartbeats makes up a leader's heartbeats, or a follower's answer to one.
+func (s *standing) heartbeats(self uint64) (messages []*raftpb.Message) {
+	if s.lead == 0 {
+		return nil
+	}
 	if s.lead != self {
 		return []*raftpb.Message{{Type: raftpb.MsgHeartbeatResp.Enum(), From: &self, To: &s.lead, Term: &s.term}}
 	}
 	for _, peer := range s.members.Members {
 		if peer.Node != 0 && peer.Node != self {
-			m := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &self, To: new(peer.Node), Term: &s.term}
-			markHoldingBack(m)
-			messages = append(messages, m)
+			messages = append(messages, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &self, To: new(peer.Node), Term: &s.term})
 		}
 	}
 	return messages

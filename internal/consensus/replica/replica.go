@@ -125,6 +125,7 @@ type Replica struct {
 	notices   commitNotices
 	stats     stats
 	pulse     pulse
+	slowness  slowness
 
 	decoded command.Entry // scratch of applyEntry
 	out     Output
@@ -166,6 +167,7 @@ func New(cfg Config) (*Replica, error) {
 		disk:      diskWatch{electionTicks: cfg.ElectionTicks},
 		formats:   newFormats(cfg.Newest),
 		notices:   newCommitNotices(),
+		slowness:  slowness{peers: map[uint64]reportedDelay{}},
 	}
 	r.cfg.Table, r.cfg.State = nil, nil // a table that is replaced must not stay in memory
 	maps.Copy(r.formats.announced, cfg.Met)
@@ -237,10 +239,13 @@ func (r *Replica) MissedTime() {
 // Tick lets one unit of raft's time pass, and ends the calls whose time is up.
 // given and done count the append messages that the disk got and has written.
 func (r *Replica) Tick(given, done uint64) {
+	r.pulse.tick()
+	if r.skipsTick() {
+		return
+	}
 	r.ticks++
 	r.snapshots.tick()
 	r.watchLog()
-	r.pulse.tick()
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()
@@ -281,6 +286,8 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if r.keepsFromRaft(m) {
 		return nil
 	}
+	r.noteDelay(m)
+	r.forgetCampaigningLeader(m)
 	r.noteHandOver(m)
 	r.noteOwnVote(m)
 	r.changes.noteAnswer(m)

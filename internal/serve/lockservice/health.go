@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -32,7 +33,7 @@ func (s *Service) look(ctx context.Context) *client.HealthStatus {
 			Status: client.HealthStatusNotServing, Message: "this member is closing", LastHealthCheckAt: s.clock.Now(),
 		}
 	}
-	ctx, cancel := s.clock.WithTimeout(ctx, healthPatience)
+	ctx, cancel := s.clock.WithTimeout(ctx, runqueue.Stretch(healthPatience))
 	defer cancel()
 	found, err := s.cfg.Backend.Health(ctx, &client.HealthRequest{})
 	found = cmp.Or(found, &client.HealthStatus{Status: client.HealthStatusNotServing})

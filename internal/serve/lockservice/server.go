@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 const (
@@ -46,6 +48,10 @@ const (
 // own ones, and win. But they cannot set a codec or a compressor: see unread. Nor can they
 // set the window of a stream: package connmem relies on it.
 func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *grpc.Server {
+	pings := keepalive.ServerParameters{Time: ping, Timeout: pingPatience}
+	if s.cfg.Tunnel { // its peer stream notices silence, and allows for a busy process
+		pings.Timeout += runqueue.MaxAllowance
+	}
 	own := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(maxReceived),
 		grpc.MaxHeaderListSize(maxHeaders),
@@ -53,7 +59,7 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 		grpc.StaticConnWindowSize(4 * window),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: ping, Timeout: pingPatience}),
+		grpc.KeepaliveParams(pings),
 	}
 	if config != nil {
 		own = append(own, grpc.Creds(credentials.NewTLS(config)))

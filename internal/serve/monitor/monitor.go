@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
@@ -195,7 +196,7 @@ func (m *Monitor) send(name string, limit time.Duration, request message) (messa
 	if err != nil {
 		return message{}, err
 	}
-	ctx, cancel := m.cfg.Life.Clock.WithTimeout(m.cfg.Life.Ctx, limit)
+	ctx, cancel := m.cfg.Life.Clock.WithTimeout(m.cfg.Life.Ctx, runqueue.Stretch(limit))
 	defer cancel()
 	text, err = m.cfg.Send(ctx, name, text)
 	if err != nil {

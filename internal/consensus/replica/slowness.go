@@ -1,0 +1,123 @@
+package replica
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/base/runqueue"
+)
+
+// slowness lets a member allow for busy processes; see package runqueue.
+//
+// Whatever detects a failure here counts ticks. So the member skips ticks, until an election
+// timeout lasts longer by the allowance. Heartbeats keep their rate. Cluster time counts no
+// ticks, and so does not stretch.
+//
+// A follower allows only for its own delay: an idle one still replaces a leader that it hardly hears.
+// A leader or candidate also allows for the fastest quorum, whose answers it needs.
+type slowness struct {
+	own   time.Duration
+	peers map[uint64]reportedDelay // only those that need an allowance
+
+	credit     time.Duration // towards the next tick that counts
+	skipped    int           // ticks
+	aloneSince time.Time     // since when this leader is busy beside an idle quorum; else zero
+}
+
+type reportedDelay struct {
+	delay time.Duration
+	until time.Time
+}
+
+// handOverAfter is how long a busy leader keeps the leadership beside an idle quorum. That
+// outlasts the effect of one short burst on runqueue.Delay.
+const handOverAfter = 5 * time.Second
+
+// SetDelay takes the scheduling delay of this process. Call it after Begin.
+func (r *Replica) SetDelay(delay time.Duration) { r.slowness.own = delay }
+
+// Allowance is how much longer than usual this member waits for its peers.
+func (r *Replica) Allowance() time.Duration {
+	s, voters := &r.slowness, r.conf.GetVoters()
+	if len(s.peers) == 0 || r.role == raft.StateFollower {
+		return runqueue.Allowance(s.own)
+	}
+	delays := []time.Duration{0} // this member's vote
+	for _, id := range voters {
+		if peer, slow := s.peers[id]; slow || r.links.active(id, r.ticks) {
+			delays = append(delays, peer.delay)
+		}
+	}
+	slices.Sort(delays)
+	return runqueue.Allowance(max(s.own, delays[min(len(voters)/2, len(delays)-1)]))
+}
+
+// skipsTick reports whether a tick must not count. It sends the heartbeats that raft would have sent.
+func (r *Replica) skipsTick() bool {
+	s := &r.slowness
+	maps.DeleteFunc(s.peers, func(_ uint64, peer reportedDelay) bool { return r.now.After(peer.until) })
+	r.watchOwnDelay()
+	length := r.cfg.Tick + r.Allowance()/time.Duration(r.cfg.ElectionTicks)
+	if s.credit += r.cfg.Tick; s.credit >= length {
+		s.credit = (s.credit - length) % r.cfg.Tick
+		return false
+	}
+	if s.skipped++; s.skipped%heartbeatTicks(r.cfg.ElectionTicks) == 0 {
+		for _, m := range r.pulse.standing.Load().heartbeats(r.cfg.Self) {
+			r.send(m)
+		}
+	}
+	return true
+}
+
+// watchOwnDelay hands over if this leader stays busy while a quorum is idle.
+func (r *Replica) watchOwnDelay() {
+	s, voters := &r.slowness, r.conf.GetVoters()
+	var idle []uint64
+	if s.own >= runqueue.Busy && r.leads() && !r.leader.handingOver {
+		idle = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return s.peers[id].delay > 0 || !r.links.reaches(id, r.ticks) })
+	}
+	switch {
+	case len(idle) <= len(voters)/2:
+		s.aloneSince = time.Time{}
+	case s.aloneSince.IsZero():
+		s.aloneSince = r.now
+	case r.now.Sub(s.aloneSince) >= handOverAfter:
+		r.cfg.Logger.Info("this leader's process is busy: it hands over to an idle member", "successor", r.NameOf(idle[0]), "scheduling_delay", s.own)
+		r.leader.target = idle[0]
+		r.HandOver()
+	}
+}
+
+// delayVersion is in LogTerm of a MsgHeartbeatResp whose RejectHint is the sender's scheduling delay
+// in milliseconds. raft uses neither field there, and older builds ignore them.
+const delayVersion = 1
+
+// tellDelay adds this member's delay to the answer to a heartbeat, if it needs an allowance.
+func (r *Replica) tellDelay(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgHeartbeatResp && runqueue.Allowance(r.slowness.own) > 0 {
+		m.LogTerm, m.RejectHint = new(uint64(delayVersion)), new(uint64(r.slowness.own.Milliseconds()))
+	}
+}
+
+// noteDelay takes what tellDelay has added. It counts until the next one is overdue, whatever
+// else the peer sends: a Pulse tells no delay.
+func (r *Replica) noteDelay(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgHeartbeatResp && m.GetLogTerm() == delayVersion {
+		delay := time.Duration(min(m.GetRejectHint(), uint64(runqueue.MaxAllowance.Milliseconds()))) * time.Millisecond
+		r.slowness.peers[m.GetFrom()] = reportedDelay{delay, r.now.Add(time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick + runqueue.Allowance(delay)/4)}
+	}
+}
+
+// forgetCampaigningLeader frees a slow follower to vote if its own leader asks for votes. That one
+// has stepped down at the start of a spike, before it had heard of any delay.
+func (r *Replica) forgetCampaigningLeader(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgPreVote && m.GetFrom() == r.lead && m.GetTerm() > r.term && r.Allowance() > 0 {
+		_ = r.raw.ForgetLeader() // never fails on a follower
+		r.refresh()
+	}
+}

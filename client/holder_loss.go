@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
@@ -13,15 +14,19 @@ import (
 
 // How a holder explains a lease that has run out.
 
-// diagnose returns nil unless the process was paused, or could not reach the cluster. It needs the mutex.
+// diagnose returns nil unless the process was paused or busy, or could not reach the cluster. It needs the mutex.
 func (l *holder) diagnose() *pb.Loss {
 	loss, failure := &pb.Loss{Holder: l.clientID, Token: l.version}, l.mu.failure
 	switch paused := l.mu.state.Paused(); {
 	case paused > 0:
 		loss.Paused = durationpb.New(paused)
+		return loss
 	case failure == nil && l.mu.state.IsKept(): // the first attempt has no answer yet
 	case errors.Is(failure, ErrRateLimit), !isTransient(failure) && !errors.Is(failure, ErrTimeout):
 		return nil
+	}
+	if delay := runqueue.Delay(); delay >= runqueue.Busy {
+		loss.SchedulingDelay = durationpb.New(delay)
 	}
 	return loss
 }

@@ -5,20 +5,18 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 const (
 	sampleInterval = 500 * time.Millisecond
 	// The scheduling delay is the median of delaySamples, so a single pause does not count.
 	delaySamples = 9
-	// From busyDelay on, a member warns. See "A busy host" in docs/guides/operations.md.
-	busyDelay = 200 * time.Millisecond
 	// A member warns if less than lowDisk is free, and less than one of lowDiskShares of the volume.
 	// So a volume of 64 MiB is quiet with the three segments of a small table.
 	lowDisk       = 256 << 20
@@ -58,16 +56,13 @@ func lowDiskOf(volume int64) int64 {
 // watch takes samples until done is closed.
 func (r *resources) watch(done <-chan struct{}) {
 	for {
-		due := time.Now().Add(sampleInterval)
 		select {
 		case <-time.After(sampleInterval):
 		case <-done:
 			return
 		}
-		runtime.Gosched() // a timer's goroutine skips the queue, but one that the network wakes does not
-		delay := time.Since(due)
 		ctx, cancel := context.WithTimeout(context.Background(), sampleInterval)
-		r.record(time.Now(), delay, r.disk.get(ctx))
+		r.record(time.Now(), runqueue.Latest(), r.disk.get(ctx))
 		cancel()
 	}
 }
@@ -97,11 +92,11 @@ func (r *resources) warnings() []string {
 
 func (r *resources) busyWarning() string {
 	delay := time.Duration(r.delay.Load())
-	if delay < busyDelay {
+	if delay < runqueue.Busy {
 		return ""
 	}
-	return fmt.Sprintf("the host is busy: this member waits %v for a processor, so holders may lose their locks; "+
-		"lower the load, or run the members apart", delay.Round(time.Millisecond))
+	return fmt.Sprintf("the host is busy: this member waits %v for a processor, so calls are slow and locks with a short TTL may be lost; "+
+		"use pace.Handler or pace.Wait in the service, or run the members as separate processes", delay.Round(time.Millisecond))
 }
 
 func (r *resources) diskWarning() string {

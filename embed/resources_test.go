@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/metrics"
 
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
@@ -26,8 +27,8 @@ func TestShortagesAreReportedWhileTheyLast(t *testing.T) {
 		warnings, lines int
 	}{
 		{"one pause, unknown room", 1, time.Minute, -1, 0, 0},
-		{"a busy host", delaySamples, busyDelay, lowDisk, 1, 1},
-		{"a full disk, too", delaySamples, busyDelay, 0, 2, 2},
+		{"a busy host", delaySamples, runqueue.Busy, lowDisk, 1, 1},
+		{"a full disk, too", delaySamples, runqueue.Busy, 0, 2, 2},
 		{"both are over", delaySamples, time.Millisecond, lowDisk, 0, 2},
 	} {
 		for range step.samples {

@@ -647,10 +647,13 @@ type Loss struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Holder string                 `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	Token  int64                  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	// The holder's process was paused for at least so long. Unset if it could not reach the cluster.
-	Paused        *durationpb.Duration `protobuf:"bytes,3,opt,name=paused,proto3" json:"paused,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The holder's process was paused for at least so long.
+	Paused *durationpb.Duration `protobuf:"bytes,3,opt,name=paused,proto3" json:"paused,omitempty"`
+	// The holder's process was busy: its goroutines waited up to so long for a processor.
+	// If neither this nor paused is set, the holder could not reach the cluster.
+	SchedulingDelay *durationpb.Duration `protobuf:"bytes,4,opt,name=scheduling_delay,json=schedulingDelay,proto3" json:"scheduling_delay,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Loss) Reset() {
@@ -700,6 +703,13 @@ func (x *Loss) GetToken() int64 {
 func (x *Loss) GetPaused() *durationpb.Duration {
 	if x != nil {
 		return x.Paused
+	}
+	return nil
+}
+
+func (x *Loss) GetSchedulingDelay() *durationpb.Duration {
+	if x != nil {
+		return x.SchedulingDelay
 	}
 	return nil
 }
@@ -834,11 +844,12 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x16\n" +
 	"\x06holder\x18\x04 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x03R\x05token\x121\n" +
-	"\x06waited\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"g\n" +
+	"\x06waited\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xad\x01\n" +
 	"\x04Loss\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x121\n" +
-	"\x06paused\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06paused2\x88\x01\n" +
+	"\x06paused\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06paused\x12D\n" +
+	"\x10scheduling_delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x0fschedulingDelay2\x88\x01\n" +
 	"\vDiagnostics\x12<\n" +
 	"\n" +
 	"GetHistory\x12\x1b.raftlock.GetHistoryRequest\x1a\x11.raftlock.History\x12;\n" +
@@ -890,15 +901,16 @@ var file_pb_diagnostics_proto_depIdxs = []int32{
 	9,  // 13: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
 	12, // 14: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
 	12, // 15: raftlock.Loss.paused:type_name -> google.protobuf.Duration
-	1,  // 16: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
-	6,  // 17: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
-	2,  // 18: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
-	7,  // 19: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
-	18, // [18:20] is the sub-list for method output_type
-	16, // [16:18] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	12, // 16: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
+	1,  // 17: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
+	6,  // 18: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
+	2,  // 19: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
+	7,  // 20: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
+	19, // [19:21] is the sub-list for method output_type
+	17, // [17:19] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_pb_diagnostics_proto_init() }

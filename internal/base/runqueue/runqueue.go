@@ -42,6 +42,12 @@ func Delay() time.Duration {
 	return peak
 }
 
+// Latest is like Delay, but returns the most recent wait.
+func Latest() time.Duration {
+	latest, _ := read(time.Now())
+	return latest
+}
+
 func read(now time.Time) (latest, peak time.Duration) {
 	if now == now.Round(0) { // only virtual time lacks a monotonic reading
 		return 0, 0

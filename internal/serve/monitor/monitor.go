@@ -77,6 +77,9 @@ func withoutUnknownFields(loss *pb.Loss) *pb.Loss {
 	if loss.GetPaused() != nil {
 		known.Paused = durationpb.New(loss.GetPaused().AsDuration())
 	}
+	if loss.GetSchedulingDelay() != nil {
+		known.SchedulingDelay = durationpb.New(loss.GetSchedulingDelay().AsDuration())
+	}
 	return known
 }
 

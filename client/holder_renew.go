@@ -84,15 +84,19 @@ func (l *holder) hasEnded(lock *Lock) bool {
 // renewals, a holder has no goroutine and no timer of its own.
 func (l *holder) renewWhenDue() {
 	var ttl, limit time.Duration
+	delay := runqueue.Delay()
 	if l.step(func(s *lease.State, now clock.Mark) {
-		if !s.RenewAt.IsZero() { // otherwise a sleep has set the timer again while it fired
-			ttl, limit = s.StartRenewal(now)
+		if s.RenewAt.IsZero() { // a sleep has set the timer again while it fired
+			return
+		}
+		if ttl, limit = s.StartRenewal(now); delay >= runqueue.Busy {
+			s.AllowForDelay(now, delay)
 		}
 	}) != nil || ttl == 0 {
 		return
 	}
 	begun, life := l.clock.Mark(), l.life()
-	ctx, cancel := l.clock.WithTimeout(life, runqueue.Stretch(limit))
+	ctx, cancel := l.clock.WithTimeout(life, limit+runqueue.Allowance(delay))
 	defer cancel()
 	err := l.hedges.attempt(ctx, life, func(ctx context.Context) error { return l.renew(ctx, ttl) })
 	took := l.clock.Since(begun)

@@ -129,7 +129,9 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	if detail, err := refusalOf("Renew", f); err != nil {
 		return &RenewResult{Error: detail}, err
 	}
-	return &RenewResult{Renewed: true, Lock: lockOf(&answer.Grant, answer.Sent)}, nil
+	lock := lockOf(&answer.Grant, answer.Sent)
+	lock.ExpiresAt = grpcclient.RenewedUntil(ctx, &answer.Grant, answer.Timing)
+	return &RenewResult{Renewed: true, Lock: lock}, nil
 }
 
 func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {

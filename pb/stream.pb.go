@@ -136,7 +136,7 @@ type Replies struct {
 	// a proxy has doubled could grant the lock of another call.
 	Number uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
 	// Pairs of a tag and its `waited` in nanoseconds, as in AcquireResponse. The Granted item of
-	// that tag is in this message, or follows.
+	// that tag is in this message, or follows. For a Renew, it is the time that the call took at the member.
 	Waited []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
 	// The member's version, in its first message.
 	Version uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -49,7 +50,22 @@ func uncertainty(ctx context.Context, grant *Grant, remaining, took time.Duratio
 	}
 	drift := waited / driftShare
 	passed = waited - drift
-	return passed, took-passed > remaining/roughShare || drift > maxDrift && callctx.OptionsOf(ctx).Request == nil
+	return passed, isWorthARead(took-passed, remaining/roughShare) || drift > maxDrift && callctx.OptionsOf(ctx).Request == nil
+}
+
+// isWorthARead leaves out the time in the run queue, because a read would lose as much.
+func isWorthARead(uncertain, least time.Duration) bool {
+	return uncertain > least && uncertain > runqueue.Stretch(least)
+}
+
+// RenewedUntil is the end of a renewed grant. Without the time that the member says it has
+// waited, a slow commit would count against the grant twice.
+func RenewedUntil(ctx context.Context, grant *Grant, t Timing) time.Time {
+	if grant.Remaining == 0 {
+		return t.Sent
+	}
+	passed, _ := uncertainty(ctx, grant, grant.Remaining, t.Took)
+	return t.Sent.Add(passed + grant.Remaining)
 }
 
 // ExpiryOf counts the end of a grant from when its attempt was sent, plus the time that the member says

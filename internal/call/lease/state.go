@@ -107,6 +107,16 @@ func (s *State) StartRenewal(now clock.Mark) (ttl, limit time.Duration) {
 	return s.ttl, AttemptLimit(s.Left(now), s.interval, s.ttl)
 }
 
+// AllowForDelay follows StartRenewal in a process whose goroutines wait so long for a processor. The
+// answer may take more than half of the TTL, so the next renewal does not wait for it. And the
+// holder is told sooner of a loss, because that news may wait for a processor, too.
+func (s *State) AllowForDelay(now clock.Mark, delay time.Duration) {
+	s.renewIn(now, s.ttl/4)
+	if stop := s.ExpiresAt.Add(-min(delay, s.ttl/10)); stop.Before(s.StopAt) {
+		s.StopAt = stop
+	}
+}
+
 // Renewed plans the next renewal after one that took so long.
 func (s *State) Renewed(now clock.Mark, took time.Duration) {
 	s.interval = RenewalDue(s.Left(now), s.ttl/3, s.ttl)

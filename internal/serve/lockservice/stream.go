@@ -256,14 +256,15 @@ func (s *Service) streamRelease(ctx context.Context, locks lockCalls, req *calls
 }
 
 func (s *Service) streamRenew(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
+	begun := s.clock.Now()
 	result, err := locks.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, NewTTL: req.TTL})
 	if err != nil {
 		return callstream.Reply{}, err
 	}
-	return s.granted(result.Lock, time.Time{}), nil
+	return s.granted(result.Lock, begun), nil
 }
 
-// granted is the reply with a grant. waitBegun is zero unless the call may have waited.
+// granted is the reply with a grant. waitBegun is zero unless the call is a renewal, or may have waited.
 func (s *Service) granted(l *client.Lock, waitBegun time.Time) callstream.Reply {
 	now := s.clock.Now()
 	reply := callstream.Reply{

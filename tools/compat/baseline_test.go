@@ -17,6 +17,8 @@ type baseline struct {
 	hasRecovery bool
 	// hasGroups: it has the packages group and mutex.
 	hasGroups bool
+	// hasSticky: its groups announce health, stickiness and capacity.
+	hasSticky bool
 }
 
 var baselines = []baseline{
@@ -54,6 +56,17 @@ var baselines = []baseline{
 		hasJoin:     true,
 		hasRecovery: true,
 		hasGroups:   true,
+	},
+	{
+		commit: "cf7d444b",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/recipes.md",
+			":!internal/*_test.go", ":!examples/nightly/*_test.go",
+		},
+		hasJoin:     true,
+		hasRecovery: true,
+		hasGroups:   true,
+		hasSticky:   true,
 	},
 }
 

@@ -95,11 +95,30 @@ func TestGroupData(t *testing.T) {
 	})
 }
 
+func TestStickyGroupData(t *testing.T) {
+	program := buildDataset(t, checkout)
+	forEachBaseline(t, func(t *testing.T, b baseline) {
+		if !b.hasSticky {
+			t.Skip("this release has no sticky placement")
+		}
+		fixture := b.fixture("sticky.zip")
+		if *record && !exists(fixture) {
+			recordJoinData(t, fixture, b.commit, "write-sticky")
+		}
+		const want = "3 instances, items map[web-1:1 web-3:3]"
+		if got := run(t, unpack(t, fixture), program, "verify-sticky", "."); got != want {
+			t.Errorf("the group has %s, want %s", got, want)
+		}
+	})
+}
+
 // buildDataset compiles testdata/dataset against a source tree.
 func buildDataset(t *testing.T, tree string) string {
 	dir, err := filepath.Abs("testdata/dataset")
 	check(t, err)
-	needs := map[string]string{"join.go": "schedule", "recovery.go": "internal/jobrecord/control.go", "groups.go": "group"} // these came with the features
+	needs := map[string]string{ // these came with the features
+		"join.go": "schedule", "recovery.go": "internal/jobrecord/control.go", "groups.go": "group", "sticky.go": "internal/grouprecord/testdata/announcement2.json",
+	}
 	files := slices.DeleteFunc(glob(t, dir, "*.go"), func(file string) bool { return !exists(filepath.Join(tree, needs[filepath.Base(file)])) })
 	return build(t, tree, "dataset", files...)
 }

@@ -9,6 +9,7 @@
 //	COMMIT/join.zip       four directories of Join with job records, their secret, a certificate and an HTTP lease
 //	COMMIT/recovery.zip   the same with a job's controls and history, in the middle of a live recovery
 //	COMMIT/groups.zip     four directories of Join with a group's leader, instances and items, and two mutexes
+//	COMMIT/sticky.zip     the same with a sticky group: one instance is at its capacity, and one is unhealthy
 //	formatN.zip           three data directories of log format N
 //
 // testdata/dataset writes the directories. testdata/recorders writes samples of smaller formats, such as

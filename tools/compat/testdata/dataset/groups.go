@@ -109,14 +109,19 @@ func awaitInstances(ctx context.Context, c client.Client, least int) []group.Ins
 func readGroup(ctx context.Context, c client.Client) groupData {
 	data := groupData{
 		Leader: must(group.NewElection(c, groupName).Leader(ctx)), Instances: awaitInstances(ctx, c, 0),
-		Owners: map[string]group.Holder{}, Grants: map[string]grant{},
+		Owners: map[string]group.Holder{}, Grants: heldGrants(ctx, c),
 	}
 	for _, item := range items {
 		data.Owners[item] = must(group.Owner(ctx, c, groupName, item))
 	}
+	return data
+}
+
+func heldGrants(ctx context.Context, c client.Client) map[string]grant {
+	held := map[string]grant{}
 	for l, err := range client.Locks(ctx, c, &client.LockFilter{OnlyHeld: true}) {
 		check(err)
-		data.Grants[l.LockID] = grant{OwnerID: l.OwnerID, Version: l.Version, AcquiredAt: l.AcquiredAt, Metadata: l.Metadata}
+		held[l.LockID] = grant{OwnerID: l.OwnerID, Version: l.Version, AcquiredAt: l.AcquiredAt, Metadata: l.Metadata}
 	}
-	return data
+	return held
 }

@@ -4,7 +4,7 @@
 //	dataset verify DIR   opens the members, and compares each with that file
 //
 // It must compile in the oldest commit whose data is stored, so it uses only that commit's API.
-// The exceptions are join.go, recovery.go and groups.go, which add commands for later commits.
+// The exceptions are join.go, recovery.go, groups.go and sticky.go, which add commands for later commits.
 package main
 
 import (

@@ -33,6 +33,7 @@ var checks = []struct {
 	{"frozen holder", checkFrozenHolder, false},
 	{"session", checkSession, false},
 	{"raw", checkRaw, false},
+	{"job", checkJob, false},
 	{"names", checkNames, false},
 	{"wrong setup", checkWrongSetup, false},
 	{"create table", checkCreateTable, false},
@@ -40,6 +41,7 @@ var checks = []struct {
 }
 
 func TestDB(t *testing.T) {
+	t.Parallel()
 	levels := []sql.IsolationLevel{sql.LevelReadUncommitted, sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable}
 	t.Run("SQLite", func(t *testing.T) {
 		t.Parallel()

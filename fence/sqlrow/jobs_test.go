@@ -1,0 +1,106 @@
+package sqlrow_test
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/schedule"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// lossy wraps a driver, and loses the answer to the next commit after lose is set.
+type lossy struct {
+	inner  driver.Driver
+	source string
+	lose   atomic.Bool
+}
+
+func (l *lossy) Driver() driver.Driver { return l.inner }
+
+func (l *lossy) Connect(context.Context) (driver.Conn, error) {
+	conn, err := l.inner.Open(l.source)
+	return lossyConn{conn, l}, err
+}
+
+type lossyConn struct {
+	driver.Conn
+	*lossy
+}
+
+func (c lossyConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
+	tx, err := c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
+	return lossyTx{tx, c.lossy}, err
+}
+
+type lossyTx struct {
+	driver.Tx
+	*lossy
+}
+
+func (tx lossyTx) Commit() error {
+	if err := tx.Tx.Commit(); err != nil || !tx.lose.Swap(false) {
+		return err
+	}
+	return driver.ErrBadConn
+}
+
+// checkJob runs an hourly job in virtual time.
+func checkJob(t *testing.T, s *shop) {
+	var attempts []string
+	synctest.Test(t, func(t *testing.T) {
+		network := &lossy{inner: s.pool.Driver(), source: s.source}
+		pool := sql.OpenDB(network)
+		defer pool.Close()
+		fenced, locks, midnight := fence.NewDB(pool, s.dialect), testcluster.New(t, 1).Client(), time.Now().Truncate(time.Hour)
+		job := func(ctx context.Context, due time.Time, token int64) error {
+			ran, err := fenced.Once(ctx, "report", token, due, func(tx *sql.Tx) error {
+				if len(attempts) == 0 {
+					return orderAndFail(tx)
+				}
+				network.lose.Store(len(attempts) == 1)
+				return order(due.Unix())(tx)
+			})
+			result := map[bool]string{true: "ran", false: "skipped"}[ran]
+			if err != nil {
+				result = "failed"
+			}
+			attempts = append(attempts, fmt.Sprint(due.Sub(midnight).Hours(), " ", result))
+			return err
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() {
+			ended <- schedule.Run(ctx, locks, "report", "@hourly", job, schedule.WithCatchUp(schedule.All))
+		}()
+		defer func() { stop(); <-ended }()
+
+		time.Sleep(90 * time.Minute)
+		must(t, schedule.Pause(ctx, locks, "report"))
+		time.Sleep(time.Until(midnight.Add(270 * time.Minute)))
+		for _, due := range []time.Time{{}, midnight.Add(time.Hour), midnight.Add(3 * time.Hour)} {
+			request, err := schedule.Trigger(ctx, locks, "report", due)
+			must(t, err)
+			must(t, request.Wait(ctx))
+		}
+		must(t, schedule.Resume(ctx, locks, "report"))
+		time.Sleep(time.Hour)
+	})
+	want := []string{
+		"1 failed", "1 failed", "1 skipped", // an error, a lost answer, and its retry
+		"4.5 ran", "1 skipped", "3 ran", // manual runs
+		"2 ran", "3 skipped", "4 ran", // catching up
+		"5 ran",
+	}
+	if !slices.Equal(attempts, want) {
+		t.Errorf("the attempts are\n%q, want\n%q", attempts, want)
+	}
+	s.wantRows("orders", 6)
+}

@@ -80,8 +80,8 @@ func (b *bench) overlay(file string, broken []byte) (string, error) {
 // build makes the test binary of a package.
 func (b *bench) build(ctx context.Context, pkg string, flags ...string) (binary string, said []byte, err error) {
 	binary = filepath.Join(b.dir, "tests")
-	cmd := exec.CommandContext(ctx, "go", append(append([]string{"test", "-c", "-vet=off", "-o", binary}, flags...), pkg)...)
-	cmd.Dir = b.root
+	cmd := exec.CommandContext(ctx, "go", append(append([]string{"test", "-c", "-vet=off", "-o", binary}, flags...), ".")...)
+	cmd.Dir = filepath.Join(b.root, pkg) // it may be in another module
 	said, err = cmd.CombinedOutput()
 	return binary, said, err
 }

@@ -26,6 +26,7 @@ var checks = []struct {
 }{
 	{"every outcome fences", checkEveryOutcomeFences, true},
 	{"interleaved holders", checkInterleavedHolders, true},
+	{"change before begin", checkChangeBeforeBegin, true},
 	{"successor waits", checkSuccessorWaits, true},
 	{"parallel", checkParallel, true},
 	{"once", checkOnce, true},
@@ -145,6 +146,21 @@ func checkInterleavedHolders(t *testing.T, s *shop) {
 	if distinct := s.number("SELECT count(DISTINCT n) FROM orders"); distinct != committed.Load() || distinct == 0 {
 		t.Errorf("%d orders have %d numbers", committed.Load(), distinct)
 	}
+}
+
+// checkChangeBeforeBegin changes the stored token after Tx has read it without a lock.
+func checkChangeBeforeBegin(t *testing.T, s *shop) {
+	network := &faulty{inner: s.pool.Driver(), source: s.source}
+	pool := sql.OpenDB(network)
+	defer pool.Close()
+	slow := fence.NewDB(pool, s.dialect, fence.WithIsolation(s.level))
+	for _, token := range []int64{1, 2} { // a new token, and then the stored one
+		network.beforeBegin = func() { must(t, s.Tx(s.ctx, "a", token+1, nothing)) }
+		wantErr(t, slow.Tx(s.ctx, "a", token, s.never), fence.ErrStale)
+	}
+	network.beforeBegin = func() { s.exec("DELETE FROM raftlock_fences") }
+	must(t, slow.Tx(s.ctx, "a", 3, nothing))
+	wantErr(t, s.Tx(s.ctx, "a", 2, s.never), fence.ErrStale)
 }
 
 // checkSuccessorWaits also checks that the old holder cannot starve its successor with further transactions.

@@ -3,10 +3,8 @@ package sqlrow_test
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,47 +14,11 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// lossy wraps a driver, and loses the answer to the next commit after lose is set.
-type lossy struct {
-	inner  driver.Driver
-	source string
-	lose   atomic.Bool
-}
-
-func (l *lossy) Driver() driver.Driver { return l.inner }
-
-func (l *lossy) Connect(context.Context) (driver.Conn, error) {
-	conn, err := l.inner.Open(l.source)
-	return lossyConn{conn, l}, err
-}
-
-type lossyConn struct {
-	driver.Conn
-	*lossy
-}
-
-func (c lossyConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
-	tx, err := c.Conn.(driver.ConnBeginTx).BeginTx(ctx, opts)
-	return lossyTx{tx, c.lossy}, err
-}
-
-type lossyTx struct {
-	driver.Tx
-	*lossy
-}
-
-func (tx lossyTx) Commit() error {
-	if err := tx.Tx.Commit(); err != nil || !tx.lose.Swap(false) {
-		return err
-	}
-	return driver.ErrBadConn
-}
-
 // checkJob runs an hourly job in virtual time.
 func checkJob(t *testing.T, s *shop) {
 	var attempts []string
 	synctest.Test(t, func(t *testing.T) {
-		network := &lossy{inner: s.pool.Driver(), source: s.source}
+		network := &faulty{inner: s.pool.Driver(), source: s.source}
 		pool := sql.OpenDB(network)
 		defer pool.Close()
 		fenced, locks, midnight := fence.NewDB(pool, s.dialect), testcluster.New(t, 1).Client(), time.Now().Truncate(time.Hour)

@@ -4,6 +4,17 @@
 // delayed in the network. Only the resource can stop such a holder. It stores the highest token
 // (Lock.Version) that it has seen, and rejects lower ones.
 //
+// A [DB] does that for any transaction in PostgreSQL, MySQL, MariaDB or SQLite:
+//
+//	fenced := fence.NewDB(db, fence.PostgreSQL)
+//	err := fenced.CreateTable(ctx) // once
+//
+//	err = client.Do(ctx, locks, name, func(ctx context.Context, token int64) error {
+//		return fenced.Tx(ctx, name, token, func(tx *sql.Tx) error { … })
+//	})
+//
+// A [Guard] does it for a resource that one process owns:
+//
 //	var guard fence.Guard // one for each process that owns the resource
 //
 //	func (s *store) save(ctx context.Context, account string, token int64, balance int) error {
@@ -14,7 +25,7 @@
 //
 // The package imports only the standard library, and needs no connection to the cluster.
 //
-// # Guarantees
+// # Guarantees of a guard
 //
 // If a token is lower than one that the guard has seen for the same resource, the guard returns
 // [ErrStale], and does not start the action. It accepts an equal token, which comes from the same holder.
@@ -29,11 +40,11 @@
 // The holders of a shared lock or a semaphore have different tokens at the same time. They also
 // send Lock.Floor, and the resource calls [Guard.Admit].
 //
-// # Limits
+// # Limits of a guard
 //
 // A guard is not persistent, so after a restart it would accept a stale token. Store the highest
 // token atomically with the data, and pass it to [Guard.Check] at startup. Or compare tokens in the
-// store itself, as the recipes for databases and files do without a guard.
+// store itself, as [DB] and the recipe for files do.
 //
 // A guard works within one process. If several processes write to the same database, the database
 // must compare the tokens.
@@ -49,7 +60,7 @@
 // The tests run each of these recipes.
 //
 //   - An HTTP service: [Guard.Handler], and the example with it.
-//   - PostgreSQL, MySQL, MariaDB, SQLite and Redis: [docs/guides/stores.md]. Tokens have 16
+//   - sqlc, GORM, pgx, a single row, and Redis: [docs/guides/stores.md]. Tokens have 16
 //     digits. They fit neither a 32-bit column nor a number that Lua prints.
 //   - A file: the example named file. The token is stored in the file, which is
 //     replaced atomically under a file lock.

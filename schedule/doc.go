@@ -9,7 +9,7 @@
 //
 // A job runs at least once, not exactly once. If its instance dies before the success is
 // recorded, another one repeats the run with the same due time. To prevent duplicates, store
-// that time in the same transaction as the result, and check for it before you start.
+// that time in the same transaction as the result, as [github.com/raftlock/raftlock/fence.DB.Once] does.
 //
 // Runs hold a lock, so they do not overlap. But a lock cannot stop a frozen process. So send
 // the token with every read and write: see [github.com/raftlock/raftlock/fence].

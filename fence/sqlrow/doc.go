@@ -1,13 +1,7 @@
-// Package sqlrow shows a row of a SQL database that remembers the greatest fencing
-// token it has seen, and refuses smaller ones. There is nothing to import: the
-// recipe for SQLite is in example_test.go. The directory is a module of its
-// own, so that raftlock does not depend on a database driver.
+// Package sqlrow tests fence.DB and the code of [docs/guides/stores.md] against real databases.
+// There is nothing to import. It is a separate module, so that raftlock does not depend on a database driver.
 //
-// Other stores need other statements, which are in [docs/guides/stores.md]. The tests here read that
-// page. With the flag -servers, they start PostgreSQL, MariaDB and Redis, and run it there.
-//
-// Never delete such a row: its token would be lost, and a stale writer could create the row
-// again. Set its data to NULL instead.
+// The tests use SQLite in process. With the flag -servers, they also start PostgreSQL, MariaDB and Redis.
 //
 // [docs/guides/stores.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/stores.md
 package sqlrow

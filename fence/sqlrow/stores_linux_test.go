@@ -1,20 +1,17 @@
 package sqlrow_test
 
 import (
-	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"math"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
-	"github.com/go-sql-driver/mysql"
 	"github.com/lib/pq"
 
 	"github.com/raftlock/raftlock/fence"
@@ -47,53 +44,20 @@ type access struct {
 // store returns what it has read, or fence.ErrStale.
 type store func(access) (string, error)
 
-// recipe makes an access within a transaction.
-type recipe func(tx *sql.Tx, blocks []string, a access, got *sql.NullString) error
-
-func upsert(tx *sql.Tx, blocks []string, a access, got *sql.NullString) error {
-	if a.data == "" {
-		return tx.QueryRow(blocks[1], a.id, a.token).Scan(got)
-	}
-	return tx.QueryRow(blocks[2], a.id, a.data, a.token).Scan(got)
-}
-
-func lockThenUpdate(tx *sql.Tx, blocks []string, a access, got *sql.NullString) error {
-	_, err := tx.Exec(blocks[1], a.id, a.token, a.token)
-	if err == nil {
-		err = tx.QueryRow(blocks[2], a.id, a.token).Scan(got)
-	}
-	if err == nil && a.data != "" {
-		_, err = tx.Exec(blocks[3], a.data, a.id, a.token)
-	}
-	return err
-}
-
-// mustRepeat reports whether the page says to repeat the transaction.
-func mustRepeat(err error) bool {
-	if e, ok := errors.AsType[*pq.Error](err); ok {
-		return e.Code == "40001"
-	}
-	e, ok := errors.AsType[*mysql.MySQLError](err)
-	return ok && e.Number == 1213
-}
-
-func (r recipe) on(db *sql.DB, blocks []string, level sql.IsolationLevel) store {
+// singleRow runs the page's statements in autocommit mode.
+func singleRow(db *sql.DB, read, write string) store {
 	return func(a access) (string, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
-		defer cancel()
+		query, args := read, []any{a.token, a.id}
+		if a.data != "" {
+			query, args = write, []any{a.token, a.data, a.id}
+		}
 		for {
-			tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: level})
-			if err != nil {
-				return "", err
-			}
 			var got sql.NullString
-			if err = r(tx, blocks, a, &got); err == nil {
-				err = tx.Commit()
-			}
-			_ = tx.Rollback() // it fails after a commit
+			err := db.QueryRow(query, args...).Scan(&got)
 			if errors.Is(err, sql.ErrNoRows) {
 				return "", fence.ErrStale
-			} else if !mustRepeat(err) {
+			}
+			if e, ok := errors.AsType[*pq.Error](err); !ok || e.Code != "40001" {
 				return got.String, err
 			}
 		}
@@ -103,18 +67,16 @@ func (r recipe) on(db *sql.DB, blocks []string, level sql.IsolationLevel) store 
 func TestPublishedRecipes(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
 		t.Parallel()
-		checkSQLServer(t, connect(t, "postgres", startPostgreSQL(t)), published(t, "PostgreSQL", 4), upsert)
-	})
-	t.Run("MariaDB", func(t *testing.T) {
-		t.Parallel()
-		checkSQLServer(t, connect(t, "mysql", startMariaDB(t)), published(t, "MySQL and MariaDB", 5), lockThenUpdate)
+		source := startPostgreSQL(t)
+		for _, level := range []string{"read committed", "repeatable read", "serializable"} {
+			t.Run(level, func(t *testing.T) {
+				checkSingleRow(t, connect(t, "postgres", source+" default_transaction_isolation='"+level+"'"))
+			})
+		}
 	})
 	t.Run("SQLite", func(t *testing.T) {
 		t.Parallel()
-		db, blocks := open(t, filepath.Join(t.TempDir(), "db"), false).db, published(t, "PostgreSQL", 4)
-		_, err := db.Exec(blocks[0])
-		must(t, err)
-		checkStore(t, recipe(upsert).on(db, blocks, sql.LevelDefault))
+		checkSingleRow(t, connect(t, "sqlite", sqliteFile(t)))
 	})
 	t.Run("Redis", func(t *testing.T) {
 		t.Parallel()
@@ -132,25 +94,20 @@ func TestPublishedRecipes(t *testing.T) {
 	})
 }
 
-func checkSQLServer(t *testing.T, db *sql.DB, blocks []string, r recipe) {
-	_, err := db.Exec(blocks[0])
-	must(t, err)
-	for _, level := range []sql.IsolationLevel{sql.LevelReadCommitted, sql.LevelRepeatableRead, sql.LevelSerializable} {
-		t.Run(level.String(), func(t *testing.T) { checkStore(t, r.on(db, blocks, level)) })
+// checkSingleRow migrates a table that has rows, and another required column.
+func checkSingleRow(t *testing.T, db *sql.DB) {
+	blocks := published(t, "A single row", 3)
+	for _, statement := range []string{
+		"DROP TABLE IF EXISTS accounts",
+		"CREATE TABLE accounts (id TEXT PRIMARY KEY, owner TEXT NOT NULL, data TEXT)",
+		fmt.Sprintf("INSERT INTO accounts (id, owner) VALUES ('%[1]s', ''), ('a%[1]s', ''), ('A%[1]s', '')", t.Name()),
+		blocks[0],
+	} {
+		_, err := db.Exec(statement)
+		must(t, err)
 	}
-	t.Run("the timeout ends a paused transaction", func(t *testing.T) {
-		paused, err := db.Begin()
-		must(t, err)
-		must(t, r(paused, blocks, access{"paused", realToken, "late"}, new(sql.NullString)))
-		_, err = paused.Exec(strings.Replace(blocks[len(blocks)-1], "10", "1", 1))
-		must(t, err)
-		if got, err := r.on(db, blocks, sql.LevelDefault)(access{"paused", realToken + 1, ""}); got != "" || err != nil {
-			t.Errorf("the successor reads %q, %v", got, err)
-		}
-		if paused.Commit() == nil {
-			t.Error("the paused holder has committed")
-		}
-	})
+	checkStore(t, singleRow(db, blocks[1], blocks[2]))
+	wantErr(t, db.QueryRow(blocks[1], realToken, "unknown").Scan(new(any)), sql.ErrNoRows)
 }
 
 func checkStore(t *testing.T, do store) {
@@ -168,7 +125,7 @@ func checkStore(t *testing.T, do store) {
 		{"late read", access{"a", old, ""}, "", fence.ErrStale},
 		{"a token with fewer digits", access{"a", 9, "110"}, "", fence.ErrStale},
 		{"nothing has changed", access{"a", next, ""}, "100", nil},
-		{"read of a missing row", access{"A", math.MaxInt64, ""}, "", nil},
+		{"read of missing data", access{"A", math.MaxInt64, ""}, "", nil},
 		{"late first write", access{"A", math.MaxInt64 - 1, "1"}, "", fence.ErrStale},
 	} {
 		step.id += t.Name()

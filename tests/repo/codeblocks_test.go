@@ -43,6 +43,7 @@ var claims = []claim{
 	{page: "docs/guides/published-api.md", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongPublishedAPIPage"},
 	{page: "docs/guides/recipes.md", source: "examples/recipes/recipes.go", file: "examples/recipes/recipes_test.go", test: "TestPageShowsThesePrograms"},
 	{page: "docs/guides/recipes.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestShellRecipes"},
+	{page: "docs/guides/stores.md", source: "fence/sqlrow/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
 	{page: "docs/guides/stores.md", language: "sql", file: "fence/sqlrow/stores_linux_test.go", test: "TestPublishedRecipes"},
 	{page: "docs/guides/stores.md", language: "lua", file: "fence/sqlrow/stores_linux_test.go", test: "TestPublishedRecipes"},
 	{page: "docs/guides/jobs.md", source: "schedule/example_test.go", test: "TestProgramOfTheJobsPage"},

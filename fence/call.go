@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -29,6 +30,18 @@ type call struct {
 	due   *time.Time // nil for Tx
 }
 
+// eachName calls step with a call for each name, until one fails. The order is fixed, to prevent deadlocks.
+func (c call) eachName(step func(call) error) error {
+	names := append([]string{c.name}, c.and...)
+	slices.Sort(names)
+	for _, c.name = range slices.Compact(names) {
+		if err := step(c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c call) validate() error {
 	switch {
 	case c.invalid != nil:
@@ -46,7 +59,7 @@ func (c call) validate() error {
 }
 
 func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
-	if err := c.validate(); err != nil {
+	if err := c.eachName(call.validate); err != nil {
 		return false, err
 	}
 	if fn == nil {
@@ -72,19 +85,18 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 
 // open returns a transaction during which the stored token is c.token.
 func (c call) open(ctx context.Context) (*transaction, error) {
-	// This read takes no lock. In MySQL, locking a missing row would block its neighbours.
-	stored, err := c.check(c.pool.QueryRowContext(ctx, c.sql.read, c.name))
-	if err == nil && !stored {
-		err = c.storeToken(ctx)
-	}
-	if err != nil {
+	if err := c.eachName(func(c call) error { return c.storeToken(ctx) }); err != nil {
 		return nil, err
 	}
 	return c.begin(ctx, c.isolation, func(tx *sql.Tx) error { return c.admit(ctx, tx) })
 }
 
-// storeToken commits c.token, after all transactions with lower tokens have ended.
+// storeToken commits c.token if it is new, after all transactions with lower tokens have ended.
 func (c call) storeToken(ctx context.Context) error {
+	// This read takes no lock. In MySQL, locking a missing row would block its neighbours.
+	if stored, err := c.check(c.pool.QueryRowContext(ctx, c.sql.read, c.name)); err != nil || stored {
+		return err
+	}
 	level := sql.LevelReadCommitted
 	if c.dialect == SQLite {
 		level = sql.LevelDefault // its only one
@@ -109,13 +121,15 @@ func (c call) storeToken(ctx context.Context) error {
 
 // admit locks and checks the token, and records the due time.
 func (c call) admit(ctx context.Context, tx *sql.Tx) error {
-	switch stored, err := c.check(tx.QueryRowContext(ctx, c.sql.share, c.name)); {
-	case err != nil:
+	err := c.eachName(func(c call) error {
+		stored, err := c.check(tx.QueryRowContext(ctx, c.sql.share, c.name))
+		if err == nil && !stored {
+			return errTokenGone
+		}
 		return err
-	case !stored:
-		return errTokenGone
-	case c.due == nil:
-		return nil
+	})
+	if err != nil || c.due == nil {
+		return err
 	}
 	result, err := tx.ExecContext(ctx, c.sql.record, c.name, c.due.UnixNano())
 	if err != nil {
@@ -152,7 +166,11 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 
 // explainTimeout is for a transaction that the database has rolled back. Drivers report only a broken connection.
 func (c call) explainTimeout(ctx context.Context, err error) error {
-	if _, stale := c.check(c.pool.QueryRowContext(ctx, c.sql.read, c.name)); errors.Is(stale, ErrStale) {
+	stale := c.eachName(func(c call) error {
+		_, err := c.check(c.pool.QueryRowContext(ctx, c.sql.read, c.name))
+		return err
+	})
+	if errors.Is(stale, ErrStale) {
 		return fmt.Errorf("%w: %w", stale, err)
 	}
 	return fmt.Errorf("fence: the transaction for %q has ended, probably after being idle for %v (see WithIdleTimeout): %w", c.name, c.idle, err)

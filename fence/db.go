@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -19,7 +20,8 @@ type DB struct {
 	pool    *sql.DB
 	dialect Dialect
 	sql     statements
-	invalid error // of the arguments of NewDB
+	and     []string // further names to check
+	invalid error    // of the arguments of NewDB
 }
 
 // NewDB returns a DB that uses the connections of db. It does not contact the database.
@@ -63,6 +65,14 @@ func (d *DB) CreateTable(ctx context.Context) error {
 		return fmt.Errorf("fence: check the columns of table %s: %w", d.table, err)
 	}
 	return nil
+}
+
+// And returns a DB whose transactions check their token for these names too. It is for a holder of
+// several locks with one token, as with client.And. [DB.Once] stores the due time only for its own name.
+func (d *DB) And(names ...string) *DB {
+	wider := *d
+	wider.and = slices.Concat(d.and, names)
+	return &wider
 }
 
 // Tx calls fn in a transaction, for the holder of the lock name. Once fn has begun, no transaction

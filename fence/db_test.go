@@ -33,7 +33,7 @@ func TestBadArgumentsDoNotReachTheDatabase(t *testing.T) {
 	second := func(_ any, err error) error { return err }
 	for want, errs := range map[string][]error{
 		"too long":        {with().Tx(ctx, strings.Repeat("ä", 128)+"a", 1, fn)},
-		"invalid name":    {with().Tx(ctx, "", 1, fn), with().Tx(ctx, "a\x00", 1, fn), with().Tx(ctx, "\xff", 1, fn)},
+		"invalid name":    {with().Tx(ctx, "", 1, fn), with().And("b\x00").Tx(ctx, "a", 1, fn), with().Tx(ctx, "a\x00", 1, fn), with().Tx(ctx, "\xff", 1, fn)},
 		"function is nil": {with().Tx(ctx, "a", 1, nil), with().RawTx(ctx, "a", 1, nil)},
 		"due time":        {second(with().Once(ctx, "a", 1, time.Time{}, fn)), second(with().Once(ctx, "a", 1, time.Unix(1e10, 0), fn))},
 		"database is nil": {fence.NewDB(nil, fence.SQLite).CreateTable(ctx)},

@@ -27,6 +27,7 @@ var checks = []struct {
 	{"every outcome fences", checkEveryOutcomeFences, true},
 	{"interleaved holders", checkInterleavedHolders, true},
 	{"change before begin", checkChangeBeforeBegin, true},
+	{"several names", checkSeveralNames, true},
 	{"successor waits", checkSuccessorWaits, true},
 	{"parallel", checkParallel, true},
 	{"once", checkOnce, true},
@@ -161,6 +162,27 @@ func checkChangeBeforeBegin(t *testing.T, s *shop) {
 	network.beforeBegin = func() { s.exec("DELETE FROM raftlock_fences") }
 	must(t, slow.Tx(s.ctx, "a", 3, nothing))
 	wantErr(t, s.Tx(s.ctx, "a", 2, s.never), fence.ErrStale)
+
+	must(t, s.Tx(s.ctx, "b", 3, nothing))
+	network.beforeBegin = func() { must(t, s.Tx(s.ctx, "b", 4, nothing)) }
+	wantErr(t, slow.And("b").Tx(s.ctx, "a", 3, s.never), fence.ErrStale)
+}
+
+func checkSeveralNames(t *testing.T, s *shop) {
+	names := []string{"a", "b", "c"}
+	inParallel(func(i int) { // overlapping sets, in a cycle
+		if err := s.And(names[(i+1)%3]).Tx(s.ctx, names[i%3], int64(i+1), nothing); err != nil {
+			wantErr(t, err, fence.ErrStale)
+		}
+	})
+	s.pool.SetMaxOpenConns(1)
+	_, err := s.And("c", "b").And("a").Once(s.ctx, "b", realToken, monday, nothing)
+	must(t, err)
+	for _, name := range names {
+		wantErr(t, s.Tx(s.ctx, name, realToken-1, s.never), fence.ErrStale)
+		s.wantOnce(name, realToken, monday, name != "b")
+	}
+	must(t, s.Tx(s.ctx, "d", 1, nothing)) // And has not changed s
 }
 
 // checkSuccessorWaits also checks that the old holder cannot starve its successor with further transactions.

@@ -7,9 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -120,29 +120,40 @@ func checkEveryOutcomeFences(t *testing.T, s *shop) {
 // checkInterleavedHolders has each holder count the orders, and place the next one in another
 // transaction. If an older holder commits in between, a number occurs twice.
 func checkInterleavedHolders(t *testing.T, s *shop) {
-	var grants, committed atomic.Int64
-	seed := testsize.Seed(t)
-	inParallel(func(worker int) {
-		random := rand.New(rand.NewPCG(seed, uint64(worker)))
-		pause := func(most time.Duration) { time.Sleep(time.Duration(random.Int64N(int64(most)))) }
-		for range testsize.Pick(8, 200) {
-			pause(50 * time.Millisecond)
-			token, n := realToken+grants.Add(1), int64(0)
-			outcome := []error{nil, errWork}[random.IntN(2)]
+	var committed atomic.Int64
+	var holders sync.WaitGroup
+	random := testsize.Rand(t)
+	for i := range int64(testsize.Pick(16, 500)) {
+		token, steps, outcome := realToken+i, random.IntN(4), []error{nil, errWork}[random.IntN(2)]
+		pause := time.Duration(random.Int64N(int64(60 * time.Millisecond)))
+		lease, expire := context.WithCancel(s.ctx)
+		step := func() { // at one of these, the holder freezes and the next one starts
+			if steps--; steps == -1 {
+				expire()
+				time.Sleep(pause)
+			}
+		}
+		holders.Go(func() {
+			defer expire()
+			var n int64
+			step()
 			err := s.Tx(s.ctx, "a", token, func(tx *sql.Tx) error {
 				wantErr(t, tx.QueryRow("SELECT count(*) FROM orders").Scan(&n), nil)
+				step()
 				return outcome
 			})
-			if pause(2 * time.Millisecond); err == outcome {
-				err = s.Tx(s.ctx, "a", token, func(tx *sql.Tx) error { pause(8 * time.Millisecond); return order(n)(tx) })
+			if step(); err == outcome {
+				err = s.Tx(s.ctx, "a", token, func(tx *sql.Tx) error { step(); return order(n)(tx) })
 			}
 			if err == nil {
 				committed.Add(1)
 			} else {
 				wantErr(t, err, fence.ErrStale)
 			}
-		}
-	})
+		})
+		<-lease.Done()
+	}
+	holders.Wait()
 	s.wantRows("orders", committed.Load())
 	if distinct := s.number("SELECT count(DISTINCT n) FROM orders"); distinct != committed.Load() || distinct == 0 {
 		t.Errorf("%d orders have %d numbers", committed.Load(), distinct)

@@ -62,7 +62,7 @@ func (c acceptorCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.Auth
 	}
 	accepted.allowance.Store(allowed)
 	accepted.refused = c.refused
-	return countFrames(conn, accepted), linkInfo{info, accepted}, nil
+	return &wholeFrames{Conn: countFrames(conn, accepted)}, linkInfo{info, accepted}, nil
 }
 
 func (c acceptorCreds) Clone() credentials.TransportCredentials {

@@ -230,6 +230,6 @@ func handOver(link *link) dialFunc {
 		if used.Swap(true) {
 			return nil, errors.New("the connection is broken")
 		}
-		return link, nil
+		return &wholeFrames{Conn: link, preface: prefaceBytes}, nil
 	}
 }

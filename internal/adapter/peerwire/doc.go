@@ -41,7 +41,7 @@
 //	nothing was sent          after about 5 s (TCP keepalive: 2 s idle, probes 1 s apart)
 //	the peer's process hangs  after 5 s at the accepting end, 14 s at the dialling
 //	                          end (HTTP/2 pings; gRPC refuses to dial with less
-//	                          than 10 s between them)
+//	                          than 10 s between them); a busy process adds its allowance
 //
 // A peer that is alive but receives nothing is not gone: Send waits for it, as
 // soon as the window of 8 MiB is full.

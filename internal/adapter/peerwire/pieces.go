@@ -39,9 +39,9 @@ func countRecords(conn net.Conn, l *link) net.Conn {
 
 // countFrames is for a connection that carries HTTP/2.
 func countFrames(conn net.Conn, l *link) net.Conn {
-	const prefaceBytes, typeData, typeHeaders = 24, 0, 1
-	return &pieces{Conn: conn, link: l, header: make([]byte, 0, 9), skip: prefaceBytes, parse: func(h []byte) (int, int) {
-		payload := int(h[0])<<16 | int(h[1])<<8 | int(h[2])
+	const typeData, typeHeaders = 0, 1
+	return &pieces{Conn: conn, link: l, header: make([]byte, 0, frameHeaderBytes), skip: prefaceBytes, parse: func(h []byte) (int, int) {
+		payload := payloadBytes(h)
 		switch h[3] {
 		case typeData:
 			return payload, 1

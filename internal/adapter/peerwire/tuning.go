@@ -19,7 +19,7 @@ const (
 	// a peer can make a member hold that does not receive. Fixed, since
 	// gRPC's estimate starts at 64 KB and spends pings to grow.
 	window = 8 << 20
-	// ioBuffer is what one system call reads or writes at most.
+	// ioBuffer is what one system call reads at most.
 	ioBuffer      = 64 << 10
 	maxHeaderList = 8 << 10
 
@@ -52,7 +52,7 @@ func serverOptions(creds credentials.TransportCredentials, limits limits) []grpc
 		grpc.StaticStreamWindowSize(window),
 		grpc.StaticConnWindowSize(window),
 		grpc.ReadBufferSize(ioBuffer),
-		grpc.WriteBufferSize(ioBuffer),
+		grpc.WriteBufferSize(0), // see wholeFrames
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			Time:    acceptorPingAfter,
 			Timeout: acceptorPingAnswer + runqueue.MaxAllowance, // see link.expireIfSilent
@@ -83,7 +83,7 @@ func dialOptions(dial dialFunc, addr string) []grpc.DialOption {
 		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(window),
 		grpc.WithReadBufferSize(ioBuffer),
-		grpc.WithWriteBufferSize(ioBuffer),
+		grpc.WithWriteBufferSize(0), // see wholeFrames
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time:    diallerPingAfter,
 			Timeout: diallerPingAnswer + runqueue.MaxAllowance, // see link.expireIfSilent

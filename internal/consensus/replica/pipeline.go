@@ -19,9 +19,10 @@ func (r *Replica) nextPartialBatch() (time.Duration, bool) {
 		return 0, false
 	}
 	oldest, newest := p.flight[0], p.flight[len(p.flight)-1]
-	gap := max(minPipelineGap, p.commitTime/(maxInflight-1))
+	commitTime := max(p.commitTime, r.Allowance()/4) // at the start of a spike, the last commit says nothing
+	gap := max(minPipelineGap, commitTime/(maxInflight-1))
 	left := max(0, gap-r.now.Sub(newest.proposed))
-	if r.now.Sub(oldest.proposed)+left >= 2*p.commitTime {
+	if r.now.Sub(oldest.proposed)+left >= 2*commitTime {
 		return 0, false
 	}
 	written, _ := r.log.LastIndex() // never fails

@@ -17,7 +17,7 @@
 // is gone. In a [testing/synctest] bubble, nothing ever waits.
 //
 // Goroutines that compute without calling Wait keep the run queue long, whatever this package does.
-// It notices that within about a second, and then lets work through so that they cannot starve it.
+// It notices that within about a second, and then lets all work pass for up to 30 s, so that they cannot starve it.
 // A single piece of work that computes for more than about 100 ms has the same effect. To protect
 // such a process, call Wait in those loops too, every few milliseconds. Do not call it while you
 // hold a mutex or a lock that others wait for.

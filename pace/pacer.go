@@ -19,10 +19,8 @@ const (
 	idleYield = 200 * time.Microsecond
 	// A run queue that does not drain within drainLimit is filled by unpaced goroutines.
 	drainLimit = time.Second
-	// Paced work may then take pacedShare times as long as they do.
-	pacedShare = 20
-	// That holds for recheckAfter times as long as work had to wait for this finding.
-	recheckAfter = 30
+	// If holding work back has not helped, all work passes for bypassFactor times as long as it was held.
+	bypassFactor = 30
 )
 
 // pacer measures the run queue with a probe: a goroutine that yields the processor. Work passes
@@ -31,13 +29,11 @@ const (
 type pacer struct {
 	yield func()
 
-	mu      sync.Mutex
-	waiters list.List // of chan time.Time, which gets the end of the slice
-	probing bool
-	probed  time.Time // when the last probe began
-	// While unpaced goroutines fill the run queue, extra is added to the tolerance and to each slice.
-	extra      time.Duration
-	extraUntil time.Time
+	mu          sync.Mutex
+	waiters     list.List // of chan time.Time, which gets the end of the slice
+	probing     bool
+	probed      time.Time // when the last probe began
+	bypassUntil time.Time
 }
 
 func (p *pacer) wait(ctx context.Context, now time.Time) error {
@@ -46,7 +42,7 @@ func (p *pacer) wait(ctx context.Context, now time.Time) error {
 		p.probing, p.probed = true, now
 		go p.probe(now)
 	}
-	if p.waiters.Len() == 0 && now.Sub(p.probed) < tolerance+p.extraAt(now) {
+	if p.waiters.Len() == 0 && (now.Sub(p.probed) < tolerance || now.Before(p.bypassUntil)) {
 		p.mu.Unlock()
 		return nil
 	}
@@ -70,14 +66,6 @@ func (p *pacer) wait(ctx context.Context, now time.Time) error {
 	}
 }
 
-// extraAt needs p.mu, except in the probe, which alone writes these fields.
-func (p *pacer) extraAt(now time.Time) time.Duration {
-	if now.Before(p.extraUntil) {
-		return p.extra
-	}
-	return 0
-}
-
 // startNext wakes the first waiter, and reports whether there was one.
 func (p *pacer) startNext(sliceEnd time.Time) bool {
 	p.mu.Lock()
@@ -98,9 +86,9 @@ func (p *pacer) probe(begun time.Time) {
 	if p.endIfIdle() {
 		return
 	}
-	held := max(0, time.Since(begun)-tolerance-p.extraAt(time.Now()))
+	held := max(0, time.Since(begun)-tolerance)
 	if p.serve(held) { // so little work has not filled the run queue
-		p.allowForUnpaced(min(held, drainLimit), min(held, drainLimit))
+		p.bypass(held)
 	}
 	for !p.endIfIdle() {
 		p.serve(p.drain())
@@ -118,7 +106,7 @@ func (p *pacer) endIfIdle() bool {
 // grows with the time for which they were held, because unpaced goroutines may have used that time.
 func (p *pacer) serve(held time.Duration) (cleared bool) {
 	begun := time.Now()
-	end := begun.Add(min(minSlice+held/2, maxSlice) + p.extraAt(begun))
+	end := begun.Add(min(minSlice+held/2, maxSlice))
 	for p.startNext(end) {
 		if p.yield(); !time.Now().Before(end) {
 			break
@@ -133,29 +121,26 @@ func (p *pacer) serve(held time.Duration) (cleared bool) {
 // does not show it: all processors may have been preempted at that moment.
 func (p *pacer) drain() time.Duration {
 	begun := time.Now()
-	if p.extraAt(begun) > 0 {
-		return 0
-	}
-	for yields, quick, needed := 1, 0, processors()+1; quick < needed; yields++ {
+	for quick, needed := 0, processors()+1; quick < needed; {
 		before := time.Now()
 		p.yield()
 		if quick++; time.Since(before) > idleYield {
 			quick = 0
 		}
 		if held := time.Since(begun); held >= drainLimit {
-			p.allowForUnpaced(held/time.Duration(yields), drainLimit)
+			p.bypass(held)
 			break
 		}
 	}
 	return time.Since(begun)
 }
 
-// allowForUnpaced notes how long the run queue is without paced work, which was held to find that out.
-func (p *pacer) allowForUnpaced(queue, held time.Duration) {
+// bypass lets all work pass for a while. Holding it back would only give its CPU time to unpaced goroutines.
+func (p *pacer) bypass(held time.Duration) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if now := time.Now(); p.extraAt(now) == 0 {
-		p.extra, p.extraUntil = pacedShare*queue, now.Add(recheckAfter*held)
+	p.bypassUntil = time.Now().Add(bypassFactor * min(held, drainLimit))
+	p.mu.Unlock()
+	for p.startNext(time.Time{}) {
 	}
 }
 

@@ -129,18 +129,17 @@ func TestLightTrafficHardlyWaitsBesideUnpacedWork(t *testing.T) {
 	}
 }
 
-func TestQueueThatNeverDrainsIsToleratedForAWhile(t *testing.T) {
+func TestQueueThatNeverDrainsIsBypassedForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const queue = 20 * time.Millisecond
-		p := &pacer{yield: func() { time.Sleep(queue) }}
+		h := &host{pacer: &pacer{yield: func() { time.Sleep(20 * time.Millisecond) }, probing: true}}
 		for range 2 {
-			if first, second := p.drain(), p.drain(); first != drainLimit || second != 0 {
-				t.Errorf("work was held for %v, and then for %v", first, second)
+			go h.drain()
+			first := h.timeWait(t)
+			time.Sleep((bypassFactor - 1) * drainLimit)
+			if later := h.timeWait(t); first != drainLimit || later != 0 {
+				t.Errorf("work was held for %v, and later for %v", first, later)
 			}
-			if extra := p.extraAt(time.Now()); extra < 9*queue {
-				t.Errorf("paced work gets only %v for each %v of the others", extra, queue)
-			}
-			time.Sleep(recheckAfter * drainLimit)
+			time.Sleep(drainLimit)
 		}
 	})
 }

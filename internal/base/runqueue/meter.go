@@ -18,6 +18,8 @@ const (
 type meter struct {
 	yield func()
 	state atomic.Pointer[reading]
+
+	virtual atomic.Int64 // see SetVirtualDelay
 }
 
 // reading never changes.

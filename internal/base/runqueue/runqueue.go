@@ -50,10 +50,14 @@ func Latest() time.Duration {
 
 func read(now time.Time) (latest, peak time.Duration) {
 	if now == now.Round(0) { // only virtual time lacks a monotonic reading
-		return 0, 0
+		delay := time.Duration(process.virtual.Load())
+		return delay, delay
 	}
 	return process.read(now)
 }
+
+// SetVirtualDelay is for tests. It sets the delay in all synctest bubbles, so no other test may run meanwhile.
+func SetVirtualDelay(delay time.Duration) { process.virtual.Store(int64(delay)) }
 
 // Allowance is what a delay adds to a timeout.
 func Allowance(delay time.Duration) time.Duration {

@@ -44,6 +44,20 @@ func TestGrantThatTellsItsWaitNeedsNoRead(t *testing.T) {
 	}
 }
 
+func TestRenewalCountsTheMembersTimeOnlyOnce(t *testing.T) {
+	const commit, left = 3 * time.Second, 7 * time.Second
+	sent := time.Now()
+	for took, want := range map[time.Duration]time.Duration{
+		commit + time.Second: commit + left - commit/50, // the member's clock may run fast
+		commit / 2:           left,                      // this clock has stood still
+	} {
+		end := grpcclient.RenewedUntil(t.Context(), grpcclient.GrantAfter(commit, left), grpcclient.Timing{Sent: sent, Took: took})
+		if end.Sub(sent) != want {
+			t.Errorf("after a call of %v, the grant lasts %v, want %v", took, end.Sub(sent), want)
+		}
+	}
+}
+
 // After a wait, the client reads the end of its grant. These tests let that read fail.
 
 // grantsAndReads is a member that grants after a wait, and answers reads with read.

@@ -71,3 +71,8 @@ func (e *endpoint) Ready(l Lane) bool         { return e.ready(l) }
 func (e *endpoint) Conns() []*grpc.ClientConn { return e.conns[:] }
 func (e *endpoint) Waits() *atomic.Int32      { return &e.waits }
 func (e *endpoint) PingMu() *sync.Mutex       { return &e.pingMu }
+
+// GrantAfter is a grant whose member has told its wait.
+func GrantAfter(waited, remaining time.Duration) *Grant {
+	return &Grant{Remaining: remaining, waited: waited, hasWaited: true}
+}

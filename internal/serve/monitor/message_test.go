@@ -87,3 +87,11 @@ func TestLargestHistoryFitsIntoAHello(t *testing.T) {
 		t.Errorf("the answer has %d bytes (%v)", len(answer), err)
 	}
 }
+
+func TestLossOnABusyHostKeepsItsFormat(t *testing.T) {
+	const fixture = "\x0a\x03web\x10\x06\x22\x02\x08\x01"
+	kept := withoutUnknownFields(&pb.Loss{Holder: "web", Token: 6, SchedulingDelay: &durationpb.Duration{Seconds: 1}})
+	if sent, err := proto.Marshal(kept); err != nil || string(sent) != fixture {
+		t.Errorf("encoded as %q (%v)", sent, err)
+	}
+}

@@ -209,10 +209,14 @@ explore: ## measure how testcluster.Explore finds planted bugs, and run the corr
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
+.PHONY: busy-host
+busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis (40 minutes; ARGS=flags)
+	$(GO) -C bench run ./busyhost $(ARGS)
+
 .PHONY: compare-check
 compare-check: ## test the module bench: a short make compare, and the programs of docs/guides/migration.md
 	$(GO) -C bench run . -h
-	$(GO) -C bench test -vet=off
+	$(GO) -C bench test -vet=off -p 1 ./...
 
 .PHONY: fuzz
 fuzz: ## run the fuzz targets (FUZZ=regexp), four at a time, for FUZZTIME each (10s)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/fence/sqlrow/internal/ordersdb"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -67,7 +68,7 @@ func TestProgramsOfTheStoresGuide(t *testing.T) {
 	s.wantRows("reports WHERE total = 1", 2)
 	s.wantRows("raftlock_fences_runs", 2)
 
-	for name, library := range map[string]func(s *shop, token int64) error{"GORM": withGORM, "pgx": withPgx} {
+	for name, library := range map[string]func(s *shop, token int64) error{"sqlc": withSqlc, "GORM": withGORM, "pgx": withPgx} {
 		t.Run(name, func(t *testing.T) {
 			s := d.open(t)
 			// Only the fenced transaction has this timeout.
@@ -77,6 +78,13 @@ func TestProgramsOfTheStoresGuide(t *testing.T) {
 			s.wantRows("orders", 1)
 		})
 	}
+}
+
+func withSqlc(s *shop, token int64) error {
+	ctx, fenced, queries := s.ctx, s.DB, ordersdb.New(s.pool)
+	return fenced.Tx(ctx, "orders", token, func(tx *sql.Tx) error {
+		return queries.WithTx(tx).AddOrder(ctx, 17)
+	})
 }
 
 func withGORM(s *shop, token int64) error {

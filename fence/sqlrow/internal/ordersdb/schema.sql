@@ -1,0 +1,1 @@
+CREATE TABLE orders (n BIGINT NOT NULL);

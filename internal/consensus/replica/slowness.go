@@ -23,9 +23,10 @@ type slowness struct {
 	own   time.Duration
 	peers map[uint64]reportedDelay // only those that need an allowance
 
-	credit     time.Duration // towards the next tick that counts
-	skipped    int           // ticks
-	aloneSince time.Time     // since when this leader is busy beside an idle quorum; else zero
+	credit      time.Duration // towards the next tick that counts
+	skipped     int           // ticks
+	aloneSince  time.Time     // since when this leader is busy beside an idle quorum; else zero
+	settledTerm uint64        // the last term in which it has decided about a hand-over
 }
 
 type reportedDelay struct {
@@ -66,7 +67,7 @@ func (r *Replica) skipsTick() bool {
 		s.credit = (s.credit - length) % r.cfg.Tick
 		return false
 	}
-	if s.skipped++; s.skipped%heartbeatTicks(r.cfg.ElectionTicks) == 0 {
+	if s.skipped++; s.skipped%heartbeatTicks(r.cfg.ElectionTicks) == 0 && r.lead != 0 {
 		for _, m := range r.pulse.standing.Load().heartbeats(r.cfg.Self) {
 			r.send(m)
 		}
@@ -74,21 +75,24 @@ func (r *Replica) skipsTick() bool {
 	return true
 }
 
-// watchOwnDelay hands over if this leader stays busy while a quorum is idle.
+// watchOwnDelay hands over if this leader stays busy while a quorum is idle. It tries once in a
+// term. A successor that gets busy at once does not try: the load evidently follows the leadership.
 func (r *Replica) watchOwnDelay() {
 	s, voters := &r.slowness, r.conf.GetVoters()
-	var idle []uint64
-	if s.own >= runqueue.Busy && r.leads() && !r.leader.handingOver {
-		idle = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return s.peers[id].delay > 0 || !r.links.reaches(id, r.ticks) })
+	unfit := voters
+	if s.own >= runqueue.Busy && r.leads() && !r.leader.handingOver && s.settledTerm != r.term {
+		unfit = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return s.peers[id].delay == 0 && r.links.reaches(id, r.ticks) })
 	}
 	switch {
-	case len(idle) <= len(voters)/2:
+	case len(voters)-len(unfit) <= len(voters)/2:
 		s.aloneSince = time.Time{}
+	case r.handedTerm == r.term && r.ticks-r.leadSince <= 2*stallTimeouts*r.cfg.ElectionTicks:
+		s.settledTerm = r.term
 	case s.aloneSince.IsZero():
 		s.aloneSince = r.now
 	case r.now.Sub(s.aloneSince) >= handOverAfter:
-		r.cfg.Logger.Info("this leader's process is busy: it hands over to an idle member", "successor", r.NameOf(idle[0]), "scheduling_delay", s.own)
-		r.leader.target = idle[0]
+		r.cfg.Logger.Info("this leader's process is busy: it hands over to an idle member", "scheduling_delay", s.own)
+		s.settledTerm, r.leader.asked = r.term, unfit
 		r.HandOver()
 	}
 }

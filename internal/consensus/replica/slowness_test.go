@@ -94,6 +94,19 @@ func TestOnlyALeaderThatStaysBusyAloneHandsOver(t *testing.T) {
 	}
 }
 
+func TestLoadThatFollowsTheLeadershipCostsOneHandOver(t *testing.T) {
+	l := newHarness(t, 3)
+	term := l.leader().r.term
+	for range 200 {
+		setDelay(0, l.nodes...)
+		setDelay(testDelay, l.leader())
+		l.pass(testElection)
+	}
+	if elections := l.leader().r.term - term; elections != 1 {
+		t.Errorf("%d elections", elections)
+	}
+}
+
 func TestDelayOfVersion1(t *testing.T) {
 	const fixture = "08091802280158d804"
 	l := newHarness(t, 3)

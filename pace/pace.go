@@ -16,11 +16,16 @@
 // Nothing waits until the run queue is more than 100 ms long. Pacing then lasts until the backlog
 // is gone. In a [testing/synctest] bubble, nothing ever waits.
 //
+// # Limits
+//
+// Only computation that directly follows a wait is paced. If a request first waits for I/O and then
+// does most of its computation, call Wait again in between.
+//
 // Goroutines that compute without calling Wait keep the run queue long, whatever this package does.
-// It notices that within about a second, and then lets all work pass for up to 30 s, so that they cannot starve it.
-// A single piece of work that computes for more than about 100 ms has the same effect. To protect
-// such a process, call Wait in those loops too, every few milliseconds. Do not call it while you
-// hold a mutex or a lock that others wait for.
+// It notices that within a second or two, and then lets all work pass for up to a minute, so that
+// they cannot starve it. Pieces of work that compute for 100 ms or more can have the same effect.
+// Call Wait in such loops too, every few milliseconds. Do not call it while you hold a mutex or a
+// lock that others wait for.
 package pace
 
 import (

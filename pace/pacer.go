@@ -17,10 +17,11 @@ const (
 	minSlice, maxSlice = 4 * time.Millisecond, 50 * time.Millisecond
 	// A yield that returns within idleYield has found the run queue empty.
 	idleYield = 200 * time.Microsecond
-	// A run queue that does not drain within drainLimit is filled by unpaced goroutines.
-	drainLimit = time.Second
+	// A run queue that does not shrink from one drainWindow to the next is filled by unpaced goroutines.
+	drainWindow = 500 * time.Millisecond
 	// If holding work back has not helped, all work passes for bypassFactor times as long as it was held.
 	bypassFactor = 30
+	maxBypass    = time.Minute
 )
 
 // pacer measures the run queue with a probe: a goroutine that yields the processor. Work passes
@@ -117,28 +118,40 @@ func (p *pacer) serve(held time.Duration) (cleared bool) {
 	return !p.probed.Before(begun)
 }
 
-// drain waits until a processor has nothing to do, and returns how long that took. One quick yield
-// does not show it: all processors may have been preempted at that moment.
+// drain waits until the run queue is empty or stops shrinking, and returns how long that took.
 func (p *pacer) drain() time.Duration {
 	begun := time.Now()
-	for quick, needed := 0, processors()+1; quick < needed; {
-		before := time.Now()
-		p.yield()
-		if quick++; time.Since(before) > idleYield {
-			quick = 0
-		}
-		if held := time.Since(begun); held >= drainLimit {
-			p.bypass(held)
+	for queue := p.measure(); queue > 0; {
+		before := queue
+		if queue = p.measure(); queue > before-before/10 {
+			p.bypass(time.Since(begun))
 			break
 		}
 	}
 	return time.Since(begun)
 }
 
+// measure returns the mean length of the run queue over a drainWindow, or 0 as soon as a processor has
+// nothing to do. One quick yield does not show that: all processors may have just been preempted.
+func (p *pacer) measure() time.Duration {
+	begun := time.Now()
+	for yields, quick, needed := 1, 0, processors()+1; quick < needed; yields++ {
+		before := time.Now()
+		p.yield()
+		if quick++; time.Since(before) > idleYield {
+			quick = 0
+		}
+		if passed := time.Since(begun); passed >= drainWindow {
+			return passed / time.Duration(yields)
+		}
+	}
+	return 0
+}
+
 // bypass lets all work pass for a while. Holding it back would only give its CPU time to unpaced goroutines.
 func (p *pacer) bypass(held time.Duration) {
 	p.mu.Lock()
-	p.bypassUntil = time.Now().Add(bypassFactor * min(held, drainLimit))
+	p.bypassUntil = time.Now().Add(min(bypassFactor*held, maxBypass))
 	p.mu.Unlock()
 	for p.startNext(time.Time{}) {
 	}

@@ -131,15 +131,26 @@ func TestLightTrafficHardlyWaitsBesideUnpacedWork(t *testing.T) {
 
 func TestQueueThatNeverDrainsIsBypassedForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		const held = 2 * drainWindow
 		h := &host{pacer: &pacer{yield: func() { time.Sleep(20 * time.Millisecond) }, probing: true}}
 		for range 2 {
 			go h.drain()
 			first := h.timeWait(t)
-			time.Sleep((bypassFactor - 1) * drainLimit)
-			if later := h.timeWait(t); first != drainLimit || later != 0 {
+			time.Sleep((bypassFactor - 1) * held)
+			if later := h.timeWait(t); first != held || later != 0 {
 				t.Errorf("work was held for %v, and later for %v", first, later)
 			}
-			time.Sleep(drainLimit)
+			time.Sleep(held)
+		}
+	})
+}
+
+func TestQueueThatShrinksIsDrainedToItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queue := 4 * time.Second
+		p := &pacer{yield: func() { queue /= 2; time.Sleep(queue) }}
+		if held := p.drain(); queue > idleYield || !p.bypassUntil.IsZero() {
+			t.Errorf("it gave up after %v, with a run queue of %v", held, queue)
 		}
 	})
 }

@@ -84,16 +84,16 @@ func (l *holder) hasEnded(lock *Lock) bool {
 // renewals, a holder has no goroutine and no timer of its own.
 func (l *holder) renewWhenDue() {
 	var ttl, limit time.Duration
-	delay := runqueue.Delay()
 	if l.step(func(s *lease.State, now clock.Mark) {
-		if s.RenewAt.IsZero() { // a sleep has set the timer again while it fired
-			return
-		}
-		if ttl, limit = s.StartRenewal(now); delay >= runqueue.Busy {
-			s.AllowForDelay(now, delay)
+		if !s.RenewAt.IsZero() { // otherwise a sleep has set the timer again while it fired
+			ttl, limit = s.StartRenewal(now)
 		}
 	}) != nil || ttl == 0 {
 		return
+	}
+	delay := runqueue.Measure()
+	if delay >= runqueue.Busy {
+		_ = l.step(func(s *lease.State, now clock.Mark) { s.AllowForDelay(now, delay) }) // the renewal reports a loss
 	}
 	begun, life := l.clock.Mark(), l.life()
 	ctx, cancel := l.clock.WithTimeout(life, limit+runqueue.Allowance(delay))

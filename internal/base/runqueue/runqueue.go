@@ -3,14 +3,14 @@
 //
 // A goroutine that a timer wakes runs next, but one that the network wakes goes to the end of the
 // run queue. So in a busy process, timeouts fire on time while the answers are still waiting.
-// Every timeout that detects a failed peer therefore gets the same allowance:
+// The timeouts that detect a failed peer therefore get the same allowance:
 //
 //	ctx, cancel := context.WithTimeout(ctx, runqueue.Stretch(time.Second))
 //
 // Never stretch a lease, cluster time, or a caller's deadline.
 //
-// There is no allowance in virtual time, or while the delay is under 50 ms. A paused process, a
-// slow disk and a slow network cause none either: only the duration of a yield is measured.
+// There is no allowance in virtual time, or while the delay is under 50 ms. Only the duration of a
+// yield is measured. So a slow disk or network causes none, and a pause only if it hits that yield.
 package runqueue
 
 import (
@@ -42,6 +42,19 @@ func Delay() time.Duration {
 	return peak
 }
 
+// Measure is like Delay, but after a long silence it waits for a processor once to find out.
+func Measure() time.Duration {
+	begun := time.Now()
+	if _, peak := read(begun); peak > 0 || isVirtual(begun) {
+		return peak
+	}
+	process.yield()
+	return time.Since(begun)
+}
+
+// isVirtual relies on the fact that only the time in a synctest bubble lacks a monotonic reading.
+func isVirtual(now time.Time) bool { return now == now.Round(0) }
+
 // Latest is like Delay, but returns the most recent wait.
 func Latest() time.Duration {
 	latest, _ := read(time.Now())
@@ -49,7 +62,7 @@ func Latest() time.Duration {
 }
 
 func read(now time.Time) (latest, peak time.Duration) {
-	if now == now.Round(0) { // only virtual time lacks a monotonic reading
+	if isVirtual(now) {
 		delay := time.Duration(process.virtual.Load())
 		return delay, delay
 	}

@@ -22,7 +22,7 @@ func TestFullRunQueueIsMeasuredButNotInVirtualTime(t *testing.T) {
 			}
 		})
 	}
-	for begun := time.Now(); Delay() < Busy; runtime.Gosched() {
+	for begun := time.Now(); Measure() < Busy || Delay() < Busy; runtime.Gosched() {
 		if time.Since(begun) > time.Minute {
 			t.Fatalf("the delay is %v", Delay())
 		}

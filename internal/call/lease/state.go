@@ -24,12 +24,12 @@ const (
 // State is one grant in the hands of this process. Call Advance before each other event.
 //
 // StopAt lies before the end in the table, network or not: it is what the cluster said was left,
-// counted from before it was asked, less Margin. A renewal moves it to later, never to sooner.
+// counted from before it was asked, less Margin. A renewal moves it to later, and only AllowForDelay to sooner.
 type State struct {
 	Phase     Phase
 	ExpiresAt time.Time // the end in the table
 	StopAt    time.Time
-	RenewAt   time.Time // zero during a renewal, and without Keep
+	RenewAt   time.Time // zero without Keep, and during a renewal that no other is to overlap
 
 	awake         clock.Mark // sleeps are counted up to it
 	ttl, interval time.Duration

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
@@ -76,7 +77,7 @@ func (r *repeatedRelease) end() {
 // try makes one call, and plans the next.
 func (r *repeatedRelease) try() {
 	l := r.lease
-	ctx, cancel := l.clock.WithTimeout(r.ctx, releaseLimit)
+	ctx, cancel := l.clock.WithTimeout(r.ctx, runqueue.Stretch(releaseLimit))
 	defer cancel()
 	asked := l.clock.Now()
 	if err := l.tryRelease(ctx); !l.isLeftOver(err) || !l.clock.Now().Before(r.until) {

@@ -50,7 +50,7 @@ func (x *exchange) attemptTimeout(ctx context.Context, others int) time.Duration
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, deadline.Sub(x.Sent))
 	}
-	return runqueue.Stretch(max(limit/2, time.Millisecond))
+	return max(limit/2, runqueue.Stretch(time.Millisecond)) // not their sum: a renewal's limit has the allowance already
 }
 
 // tryUnary makes an attempt at x.at.
@@ -204,7 +204,7 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 	f, unfit := failureOfStatus(err, sent)
 	timedOut := f.Code == pb.ErrorCode_TIMEOUT
 	if deadline, _ := ctx.Deadline(); x.client.ranOut(ctx) {
-		unfit = unfit || timedOut && x.Wait == 0 && x.took >= runqueue.Stretch(min(suspectAfter, deadline.Sub(x.Sent)/2))
+		unfit = unfit || timedOut && x.Wait == 0 && x.took >= max(min(suspectAfter, deadline.Sub(x.Sent)/2), runqueue.Stretch(0)/2)
 	} else {
 		x.at.health.clear(suspect, silent)
 	}

@@ -48,7 +48,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 		if !ok {
 			c = new(Call)
 		}
-		c.Cmd, c.from, c.session, c.id, c.Patience = m.Cmd, from, session, m.ID, HoldLimit
+		c.Cmd, c.from, c.session, c.id, c.Patience = m.Cmd, from, session, m.ID, HoldLimit+r.Allowance()
 		if c.Cmd.Kind == command.Detach {
 			c.Patience = r.unheardPatience()
 		}
@@ -58,7 +58,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 			r.hearFrom(from) // or dropSilent would send it back at every tick
 		}
 	case frame.Read:
-		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit}, arrived)
+		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit + r.Allowance()}, arrived)
 	case frame.Change:
 		c := &Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}
 		if r.admitForwarded(c, arrived) {

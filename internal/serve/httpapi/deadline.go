@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
 )
 
-// Without a majority, a request ends lateAfter and probeLimit after its wait. The promise is 5 s.
+// Without a majority, a request ends lateAfter and probeLimit after its wait. The promise is 5 s,
+// unless this process is busy.
 const (
 	lateAfter  = 2500 * time.Millisecond
 	probeLimit = 2 * time.Second
@@ -26,7 +28,7 @@ func (q *request) lateIn() time.Duration { return min(q.wait, math.MaxInt64-late
 func (q *request) withDeadline() (_ context.Context, stop func() (stuck bool)) {
 	ctx, cancel := context.WithCancel(q.ctx)
 	verdict := make(chan bool, 1)
-	late := time.AfterFunc(q.lateIn(), func() {
+	late := time.AfterFunc(runqueue.Stretch(q.lateIn()), func() {
 		defer cancel()
 		verdict <- q.isStuck(ctx)
 	})
@@ -40,7 +42,7 @@ func (q *request) withDeadline() (_ context.Context, stop func() (stuck bool)) {
 // on while the cluster answers: elections pause it, and a retry keeps the wait of its first attempt.
 func (q *request) isStuck(ctx context.Context) bool {
 	for ctx.Err() == nil {
-		probe, cancel := context.WithTimeout(ctx, probeLimit)
+		probe, cancel := context.WithTimeout(ctx, runqueue.Stretch(probeLimit))
 		alive := q.call.Waits && q.clusterAnswers(probe)
 		<-probe.Done()
 		if cancel(); !alive {

@@ -83,7 +83,7 @@ type Instance struct {
 	started time.Time
 	// An instance reports once an interval, or see reportPause.
 	interval, usualTimeout time.Duration
-	allowance              atomic.Int64 // of its node, as of the last turn
+	allowance              atomic.Int64 // see noteAllowance
 
 	processID uint64
 	hadSeat   bool          // at its start
@@ -164,7 +164,19 @@ func (in *Instance) update(change func(*knowledge)) {
 	change(&in.mu.knowledge)
 }
 
-// stretch allows for a busy process, and at a leader for a busy quorum.
+// noteAllowance adopts the allowance of its node or its leader. A new instance is idle, but its peers may not be.
+func (in *Instance) noteAllowance() {
+	k, allowance := in.currentState(), time.Duration(0)
+	if in.hasLeader(&k) {
+		allowance = min(k.view.Allowance, runqueue.MaxAllowance)
+	}
+	if k.seat != nil {
+		allowance = max(allowance, k.seat.loop.Allowance())
+	}
+	in.allowance.Store(int64(allowance))
+}
+
+// stretch allows for a busy process, leader or quorum.
 func (in *Instance) stretch(timeout time.Duration) time.Duration {
 	return max(runqueue.Stretch(timeout), timeout+time.Duration(in.allowance.Load()))
 }
@@ -276,11 +288,7 @@ func inTurn[T any](in *Instance, task func() (T, error)) (none T, _ error) {
 }
 
 func (in *Instance) turn() error {
-	var allowance time.Duration
-	if s := in.currentSeat(); s != nil {
-		allowance = s.loop.Allowance()
-	}
-	in.allowance.Store(int64(allowance))
+	in.noteAllowance()
 	in.judgeAnswers()
 	in.lead()
 	k := in.currentState()

@@ -23,7 +23,8 @@ func (in *Instance) holdsRolloutBack(k *knowledge) (awaited []string) {
 		awaited = append(awaited, s.Name)
 	}
 	returned := k.seat != nil && k.seat.resumed && in.report(k).Voter
-	if len(awaited) == 0 || returned || time.Now().After(k.newUntil) && !k.view.Next.IsUnderWay() {
+	overdue := time.Since(k.newUntil) > 3*in.stretch(0) // a replacement takes two election timeouts and the grace
+	if len(awaited) == 0 || returned || overdue && !k.view.Next.IsUnderWay() {
 		in.update(func(k *knowledge) { k.newUntil = time.Time{} })
 		return nil
 	}

@@ -23,6 +23,9 @@ type View struct {
 	Protocol      int                `json:"protocol,omitempty"` // the oldest of all instances
 	Missing       []string           `json:"missing,omitempty"`  // the voters that do not answer
 	Conflict      string             `json:"conflict,omitempty"` // the text of autopilot.TwoClusters
+
+	// Allowance is what the leader adds to its timeouts, because it or its quorum is busy.
+	Allowance time.Duration `json:"allowance_ns,omitempty"`
 }
 
 // Seat finds the seat of that name.

@@ -5,10 +5,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"maps"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 )
 
@@ -61,7 +63,7 @@ func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holde
 	}()
 	own := clock.Of(k.client)
 	asked := own.Mark()
-	res, failed := k.call(ctx, limit)
+	res, failed := k.callWhileNeeded(ctx, limit)
 	if res == nil || !res.Acquired || res.Lock == nil {
 		failed = refusalOr(failed, res)
 		k.unsure = k.unsure || errors.Is(failed, ErrOutcomeUnknown) && !wasEndedBy(ctx, failed)
@@ -83,6 +85,27 @@ func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holde
 		return nil, failed
 	}
 	return won, nil
+}
+
+// callWhileNeeded implements callctx.Options.NeededUntil. A wait cannot be extended, so the call gets
+// the deadline instead. The member takes its end for a lost connection, and keeps the position for the repeat.
+func (k *pendingAcquire) callWhileNeeded(ctx context.Context, limit waitLimit) (*AcquireResult, error) {
+	for needed := callctx.OptionsOf(ctx).NeededUntil; needed != nil && k.req.Wait && limit == byCluster; {
+		until := needed()
+		if until.IsZero() {
+			break
+		}
+		left := min(max(time.Until(until), 0), retry.MaxWait)
+		call, cancel := context.WithTimeoutCause(ctx, left+retry.AnswerTime, callctx.ErrConnectionLost)
+		res, err := k.call(call, limit)
+		lapsed := err != nil && call.Err() != nil && ctx.Err() == nil
+		if cancel(); !lapsed {
+			return res, err
+		}
+		k.unsure = k.unsure || errors.Is(err, ErrOutcomeUnknown)
+		k.noteFailure(err)
+	}
+	return k.call(ctx, limit)
 }
 
 func (k *pendingAcquire) call(ctx context.Context, limit waitLimit) (*AcquireResult, error) {

@@ -11,6 +11,11 @@
 // each name. The mutexes are ordinary locks: they exclude client.Do and raftlock lock.
 // With Keep, a lock stays with its process until another one asks for it.
 //
+// Callers are served first in, first out. That changes only when deadlines have interrupted the work
+// of two callers in a row that had to wait. A caller of Do with about as little time left can then
+// be passed, at most 16 times, until the backlog is gone. Slow work, a long queue, or a single
+// timeout do not change the order.
+//
 // A Set also has Lock, TryLock and Unlock by name, so it implements certmagic's Locker and TryLocker.
 //
 // [docs/guides/mutex.md] has the options, and shows how to combine a Set with a certmagic storage.

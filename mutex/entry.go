@@ -23,9 +23,9 @@ type entry struct {
 	use   *use          // nil unless a caller has the grant
 	kept  *list.Element // nil unless its grant has been idle
 
-	useTime estimate
-	busyAt  time.Time // when the lock was last seen in use
-	owner   string    // who held it then; "" is this Set
+	margin margin
+	busyAt time.Time // when the lock was last seen in use
+	owner  string    // who held it then; "" is this Set
 }
 
 // take gives a caller the idle grant of a name, or else queues it.
@@ -49,6 +49,9 @@ func (s *Set) take(name string, u *use) (queued bool, _ error) {
 		return false, client.ErrLockHeld
 	}
 	u.queued = s.clock.Now()
+	if end := time.Now().Add(s.wait); s.wait > 0 && (u.waitEnd.IsZero() || end.Before(u.waitEnd)) {
+		u.waitEnd = end
+	}
 	u.answer, u.position = make(chan error, 1), u.queue().PushBack(u)
 	s.advance(e)
 	return true, nil
@@ -90,10 +93,23 @@ func (s *Set) advance(e *entry) {
 // admit gives the grant to the next caller of a queue.
 func (e *entry) admit(q *queue) {
 	e.withdraw()
-	u := q.next(e.useTime.enough())
+	u := q.next(e.margin.Duration)
+	countPasses(u)
 	e.use, e.owner, u.grant = u, "", e.grant
 	q.answer(u, nil)
 	e.tries.refuseAll(client.ErrLockHeld)
+}
+
+// learn adjusts the margin after a use. It lasts only as long as the backlog.
+func (e *entry) learn(u *use, timedOut bool, now time.Time) {
+	switch {
+	case e.waiters.Len() == 0:
+		e.margin = margin{}
+	case timedOut && !u.queued.IsZero():
+		e.margin.interrupted(u.verifying+now.Sub(u.begun), u.begun.Sub(u.queued))
+	default:
+		e.margin.finished()
+	}
 }
 
 func (e *entry) withdraw() {

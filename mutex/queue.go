@@ -5,6 +5,13 @@ import (
 	"time"
 )
 
+const (
+	// A caller with more than urgentWithin margins left passes nobody. It can afford to wait.
+	urgentWithin = 4
+	// maxPasses is how often a caller is passed at most.
+	maxPasses = 16
+)
+
 // queue has callers of one name, in the order of their arrival. The Set's mutex guards it.
 type queue struct {
 	list.List          // of *use
@@ -13,19 +20,40 @@ type queue struct {
 
 func (q *queue) first() *use { return q.Front().Value.(*use) }
 
-// next returns the first caller that has enough time for its work, or else the one that has most.
-func (q *queue) next(enough time.Duration) *use {
-	best, finish := q.first(), time.Now().Add(enough) // a deadline is in package time
-	for at := q.Front(); at != nil; at = at.Next() {
+// next returns the first caller, unless that has less than the margin left. It is then passed by the
+// first urgent caller that has more, or else by the one that has most.
+func (q *queue) next(margin time.Duration) *use {
+	best, now := q.first(), time.Now() // a deadline is in package time
+	if margin == 0 || best.deadline.IsZero() || best.passed >= maxPasses {
+		return best
+	}
+	for at := q.Front(); at != nil && best.deadline.Sub(now) <= margin; at = at.Next() {
 		u := at.Value.(*use)
-		if u.deadline.IsZero() || u.deadline.After(finish) {
-			return u
-		}
-		if u.deadline.After(best.deadline) {
+		if u.deadline.After(best.deadline) && u.deadline.Sub(now)/urgentWithin <= margin {
 			best = u
 		}
 	}
 	return best
+}
+
+// countPasses notes that a caller gets its turn before those ahead of it.
+func countPasses(u *use) {
+	for at := u.position.Prev(); at != nil; at = at.Prev() {
+		at.Value.(*use).passed++
+	}
+}
+
+// lastDeadline returns when the last wait ends, or zero if one has no limit.
+func (q *queue) lastDeadline() (last time.Time) {
+	for at := q.Front(); at != nil; at = at.Next() {
+		switch end := at.Value.(*use).waitEnd; {
+		case end.IsZero():
+			return end
+		case end.After(last):
+			last = end
+		}
+	}
+	return last
 }
 
 // remove takes a caller out. The request goes on with the values of another one.

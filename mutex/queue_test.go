@@ -33,32 +33,69 @@ func offer(d, gap, deadline time.Duration, call func(context.Context) error) int
 	return succeeded.Load()
 }
 
-func TestCallerWithTooLittleTimeLetsOthersPass(t *testing.T) {
-	eachKind(t, func(l lab, p process) {
-		calls := []<-chan error{start(func() error { return p.Do(l.Context(), "a", lasting(time.Minute)) })}
-		var order []string
-		do := func(who string, ctx context.Context) {
-			calls = append(calls, start(func() error {
-				return p.Do(ctx, "a", func(context.Context, int64) error { order = append(order, who); return nil })
-			}))
-		}
-		do("shortest", l.within(61*time.Second))
-		do("short", l.within(62*time.Second))
-		calls = append(calls, start(func() error {
-			if err := p.Lock(l.within(61*time.Second), "a"); err != nil {
-				return err
+// lineUp queues callers of one name, and notes the order of their turns.
+type lineUp struct {
+	lab
+	p     process
+	calls []<-chan error
+	order []int
+}
+
+func (q *lineUp) add(deadline, work time.Duration) {
+	n, ctx := len(q.calls), q.within(deadline)
+	q.calls = append(q.calls, start(func() error {
+		return q.p.Do(ctx, "a", func(ctx context.Context, token int64) error {
+			q.order = append(q.order, n)
+			return lasting(work)(ctx, token)
+		})
+	}))
+}
+
+func (q *lineUp) wait() []int {
+	for _, done := range q.calls {
+		<-done
+	}
+	return q.order
+}
+
+func TestOrderChangesOnlyAfterTwoInterruptedUses(t *testing.T) {
+	const m = time.Minute
+	for interrupted, want := range [][]int{{0, 1, 2, 3, 4, 5}, {0, 1, 2, 3, 4, 5}, {0, 1, 2, 5, 3, 4}} {
+		eachKind(t, func(l lab, p process) {
+			q := &lineUp{lab: l, p: p}
+			q.add(m, 10*time.Second)
+			work := []time.Duration{0, 0, m, m}[interrupted:]
+			q.add(12*time.Second, work[0])
+			q.add(14*time.Second, work[1])
+			q.add(15*time.Second, 0)
+			q.add(time.Hour, 0) // it can afford to wait
+			q.add(24*time.Second, 0)
+			if order := q.wait(); !slices.Equal(order, want) {
+				l.Errorf("after %d interruptions, the order is %v", interrupted, order)
 			}
-			order = append(order, "Lock")
-			return p.Unlock(l.Context(), "a")
-		}))
-		do("enough", l.within(time.Hour))
-		do("unlimited", l.Context())
-		do("plenty", l.within(2*time.Hour))
-		for _, done := range calls {
-			l.must(<-done)
+		})
+	}
+}
+
+func TestPassesAreBoundedAndEndWithTheBacklog(t *testing.T) {
+	eachKind(t, func(l lab, p process) {
+		q := &lineUp{lab: l, p: p}
+		q.add(time.Minute, 10*time.Second)
+		q.add(11*time.Second, time.Minute)
+		q.add(16*time.Second, time.Minute)
+		q.add(17*time.Second, 0)
+		for range 20 {
+			q.add(30*time.Second, 0)
 		}
-		if !slices.Equal(order, []string{"Lock", "enough", "unlimited", "plenty", "short", "shortest"}) {
+		if order := q.wait(); slices.Index(order, 3) != 3+16 {
 			l.Errorf("the order is %v", order)
+		}
+		q = &lineUp{lab: l, p: p}
+		q.add(time.Minute, time.Second)
+		q.add(2*time.Second, 0)
+		q.add(15*time.Second, 0)
+		if order := q.wait(); !slices.Equal(order, []int{0, 1, 2}) {
+			l.Errorf("after the backlog, the order is %v", order)
 		}
 	})
 }

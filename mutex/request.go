@@ -50,7 +50,7 @@ func (s *Set) ask(e *entry, q *queue) {
 	if q.Len() == 0 || q.request != nil {
 		return
 	}
-	starter := q.next(e.useTime.enough())
+	starter := q.next(e.margin.Duration)
 	q.request = &request{entry: e, queue: q, ctx: newSharedContext(starter, queueScope{s, q}), done: make(chan struct{})}
 	q.request.clientID = diagnostics.WithInstance(s.nextClientID(), s.instance)
 	s.running.Begin()
@@ -122,6 +122,11 @@ func (s *Set) hold(r *request) (*client.Held, error) {
 	ctx := callctx.Options{
 		OnAcquire:  func() { r.wrapped.Store(!direct) },
 		OnAdmitted: func(load callctx.Load) { r.load.Store(&load) },
+		NeededUntil: func() time.Time {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return r.queue.lastDeadline()
+		},
 	}.In(r.ctx)
 	hold := func(wait ...client.HoldOption) (*client.Held, error) {
 		return client.Hold(ctx, s.locks, e.name, slices.Concat(s.terms, wait, []client.HoldOption{client.WithClientID(r.clientID)})...)

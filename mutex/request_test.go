@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -27,6 +28,63 @@ func TestSetKeepsItsPositionWhileAnyCallerWaits(t *testing.T) {
 		}
 		l.must(p.Unlock(l.Context(), "a"))
 		l.must(<-rival)
+	})
+}
+
+// eachClient runs a test with a client in process, one with unary calls, and one with a stream.
+func eachClient(t *testing.T, test func(lab, *testcluster.Client)) {
+	for name, mode := range map[string]*client.StreamMode{"local": nil, "unary": new(client.StreamOff), "stream": new(client.StreamOn)} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := lab{t, testcluster.New(t, 3, testcluster.WithGRPC())}
+				locks, cfg := l.Client(), l.ClientConfig()
+				if mode != nil {
+					cfg.Stream = *mode
+					locks = l.Dial(cfg)
+				}
+				l.must(client.Do(l.Context(), locks, "first", nothing))
+				time.Sleep(soon)
+				test(l, locks)
+			})
+		})
+	}
+}
+
+func TestPositionOutlastsManyDeadlines(t *testing.T) {
+	eachClient(t, func(l lab, locks *testcluster.Client) {
+		set, release := mutex.New(locks), l.holdElsewhere("a")
+		call := func() error { return set.Lock(l.within(time.Second), "a") }
+		last := start(call)
+		rival := start(func() error { return client.Do(l.Context(), l.Client(), "a", nothing) })
+		for range 20 {
+			time.Sleep(time.Second / 3)
+			next := start(call)
+			l.is("a caller", <-last, client.ErrLockHeld)
+			last = next
+		}
+		release()
+		if l.must(<-last); len(rival) > 0 {
+			l.Error("the rival has passed")
+		}
+		l.must(set.Unlock(l.Context(), "a"))
+		l.must(<-rival)
+	})
+}
+
+func TestRequestOfAFrozenProcessEndsWithItsCallers(t *testing.T) {
+	eachClient(t, func(l lab, locks *testcluster.Client) {
+		defer l.holdElsewhere("a")()
+		set := mutex.New(locks, mutex.WithWait(2*time.Second))
+		start(func() error { return set.Do(l.within(time.Second), "a", nothing) })
+		last := start(func() error { return set.Lock(l.Context(), "a") })
+		time.Sleep(3 * time.Second / 2) // the request is repeated for the second caller
+		locks.Pause()
+		time.Sleep(3 * time.Second)
+		if n := l.look("a").WaiterCount; n != 0 {
+			l.Errorf("%d waiters are left", n)
+		}
+		locks.Resume()
+		l.is("the last caller", <-last, client.ErrTimeout)
 	})
 }
 

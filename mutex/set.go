@@ -75,8 +75,8 @@ func New(locks client.RaftLockClient, opts ...Option) *Set {
 // Do calls fn while it holds a name. It waits until ctx ends, or for the time of WithWait. fn and the
 // errors are as in client.Do: fn must stop when its context ends, and send the token with every write.
 //
-// Callers are served in order, but one whose deadline is too near for a typical use of the name lets
-// others pass. If nobody has enough time, the caller with the latest deadline gets the lock.
+// Callers are served in order, except in a backlog in which deadlines interrupt the work.
+// See the package comment.
 func (s *Set) Do(ctx context.Context, name string, fn func(ctx context.Context, token int64) error) (err error) {
 	if fn == nil {
 		return badArgument("fn", nil, "must not be nil")

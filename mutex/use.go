@@ -31,6 +31,7 @@ type use struct {
 	caller    context.Context // with which it came
 	deadline  time.Time       // of its work; zero if there is none
 	waitUntil time.Time       // by WithWait; zero until it waits
+	waitEnd   time.Time       // by its deadline or WithWait, in package time; zero if there is none
 	entry     *entry
 	queued    time.Time // when it began to wait
 	begun     time.Time
@@ -40,6 +41,7 @@ type use struct {
 	// These are set under the Set's mutex.
 	position *list.Element // nil unless it is queued
 	answer   chan error    // gets one value when somebody else takes it from the queue
+	passed   int           // how many later callers were served first
 	grant    *grant
 	ctx      context.Context         // of its work; nil until that begins
 	cancel   context.CancelCauseFunc // calls the caller's context, so never call it under the mutex
@@ -64,8 +66,9 @@ func (s *Set) enter(ctx context.Context, name string, how way) (*use, error) {
 		return nil, endedError(name, err)
 	}
 	u := &use{how: how, caller: ctx}
+	u.waitEnd, _ = ctx.Deadline()
 	if how == byDo { // the deadline of Lock limits only the wait
-		u.deadline, _ = ctx.Deadline()
+		u.deadline = u.waitEnd
 	}
 	queued, err := s.take(name, u)
 	if queued {
@@ -123,8 +126,8 @@ func (s *Set) overstay(u *use) {
 // that has ended. It returns how the lock was lost, and how that release has failed.
 func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure error) {
 	e, g := u.entry, u.grant
-	interrupted := u.ctx.Err() != nil
-	if interrupted {
+	ended := u.ctx.Err()
+	if ended != nil {
 		succeeded = false
 		if err := g.held.Err(); errors.Is(err, client.ErrLockLost) {
 			loss = err
@@ -133,7 +136,7 @@ func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure 
 	u.cancel(errLeft)
 	now := s.clock.Now()
 	s.mu.Lock()
-	e.useTime.add(u.verifying+now.Sub(u.begun), interrupted)
+	e.learn(u, ended == context.DeadlineExceeded, now)
 	if u.limit != nil {
 		u.limit.Stop()
 	}

@@ -146,6 +146,9 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 		case <-l.dead:
 			return answer[T]{lost: c.hears(ctx, l)}
 		case <-hangUp:
+			if deadline, ok := ctx.Deadline(); ok { // the member knows it, even if a pause keeps the caller from hanging up
+				defer time.AfterFunc(max(time.Until(deadline), 0)+retry.QueuedAfter, t.lose).Stop()
+			}
 			c.machine.stand()
 			hangUp = nil
 			if !l.isDead() {

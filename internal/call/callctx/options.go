@@ -31,6 +31,10 @@ type Options struct {
 	// EndOnClose ends an Acquire when its client is closed. Otherwise a client in process lets it run on.
 	EndOnClose bool
 
+	// NeededUntil is for a wait of Hold without a limit. It returns until when somebody is known to need
+	// the lock, or zero for ever. The wait lapses after that, unless its process still runs and asks again.
+	NeededUntil func() time.Time
+
 	// OnAcquire hears that an Acquire has reached a client of this module. It must not block.
 	OnAcquire func()
 	// OnAdmitted hears that an Acquire has passed the gate, or needs no place there. It must not block.

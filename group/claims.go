@@ -35,6 +35,7 @@ type situation struct {
 	items    []string   // sorted; self.List is their hash
 	place    Placement  // unless self is sticky
 	previous lastOwners // if self is sticky
+	change   listChange
 }
 
 // claimsOf decides for one instance. It is pure. Peers in the same situation together claim each
@@ -63,6 +64,21 @@ func (s situation) failingAtPeers() (sets failingSets) {
 		}
 	}
 	return sets
+}
+
+// healthOfOthers leaves out the instances that cannot tell whether work would fail there.
+func (s situation) healthOfOthers() (levels []grouprecord.Health) {
+	working := map[string]bool{}
+	for _, owner := range s.owners {
+		working[owner.id] = true
+	}
+	for _, h := range s.instances {
+		awaitsShare := h.Sticky == grouprecord.Young && h.Health == grouprecord.Healthy && !working[h.ID]
+		if h.ID != s.self.ID && h.Health != "" && h.Items > 0 && !awaitsShare {
+			levels = append(levels, h.Health)
+		}
+	}
+	return levels
 }
 
 // placedClaims follows a Placement. That sees all instances, whatever their health, so a failure moves no other item.

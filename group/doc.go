@@ -12,6 +12,9 @@
 // [Announce] and [Watch] give the list of live instances. [Election.Leader] and [WatchOwners] say where
 // to forward a request. All of them work with any client, and keep their state in ordinary locks.
 //
+// [Spread] moves failing work only if that can help: when it keeps failing on one instance while at
+// least half of the instances work. Occasional errors, and failures that most instances share, are retried in place.
+//
 // Lists of instances and owners can be out of date. Only a lock decides who may act, and a lock cannot
 // stop a frozen process. So send the token with every write: see [github.com/raftlock/raftlock/fence].
 //

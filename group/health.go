@@ -8,45 +8,22 @@ import (
 )
 
 const (
-	firstPause, longestPause = 100 * time.Millisecond, 30 * time.Second
-	// steadyAfter is how long work must run until its pause starts over.
-	steadyAfter = time.Minute
-	// An instance gives an item up after so many failures in a row, or if they have taken so long.
-	giveUpCount, giveUpAfter = 6, 15 * time.Second
-	// handOverPause is the least pause after that. It lets another instance go first.
-	handOverPause = 2 * time.Second
-	// An instance is unhealthy for a cooldown, which doubles with each failed probe.
-	firstCooldown, longestCooldown = 30 * time.Second, 4 * time.Minute
-	// shortestProof is how long new work must run to show that an instance works again.
-	shortestProof = 10 * time.Second
+	// hearOthers is how long an instance waits for news of the others before it gives an item up.
+	hearOthers = 2 * reviewInterval
+	// handOverPause is the least pause of such an item. It lets another instance go first.
+	handOverPause = hearOthers + 2*time.Second
 	// forgetAfter is how long a failure counts if the item is not tried again.
 	forgetAfter = 10 * time.Minute
 )
 
-// health is what an instance knows about the failures of its work. It is a circuit breaker:
-//
-//   - Closed: the instance takes its share.
-//   - Open: it has given up an item that fails nowhere else, and is unhealthy for a cooldown.
-//   - Half-open: it takes over one running item, as a probe.
-//
-// The breaker closes when work lasts that has begun after it opened.
+// health decides whether failed work is retried in place, or given up to other instances.
+// An item is given up only if its failures persist, and most instances do not fail alike.
 type health struct {
+	breaker
 	failures map[string]failure // by item
 
-	opened   time.Time
-	cooldown time.Duration // 0 while the breaker is closed
-	proof    time.Duration // how long work must last
-}
-
-// failure sums up the failures of one item in a row.
-type failure struct {
-	count   int
-	spent   time.Duration
-	ran     time.Duration // the last attempt
-	last    time.Time
-	retryAt time.Time
-	// avoidUntil is zero unless the item was given up. Until then, it is announced as failing.
-	avoidUntil time.Time
+	level  grouprecord.Health // how much of the work fails that is not given up
+	shared time.Time          // when most instances last failed alike
 }
 
 // outcome describes work that has failed.
@@ -56,55 +33,85 @@ type outcome struct {
 	failsElsewhere bool
 }
 
-func (h *health) isClosed() bool { return h.cooldown == 0 }
-
-func (h *health) isOpen(now time.Time) bool { return now.Before(h.opened.Add(h.cooldown)) }
-
-// recoveryTime is how long an item must run until its earlier failures are forgotten. Work that
-// fails late has to outlast its failed attempts.
-func (h *health) recoveryTime(item string) time.Duration {
-	return max(steadyAfter, 2*h.failures[item].ran, h.proof)
-}
-
+// failed takes in an attempt. A probe, or an item that was given up before, gets only that one.
 func (h *health) failed(item string, o outcome, now time.Time) {
-	if o.ran >= h.recoveryTime(item) {
-		h.failures[item] = failure{count: 1, ran: o.ran, last: now, retryAt: now.Add(firstPause)}
-		return
-	}
 	f := h.failures[item]
-	if o.ran >= steadyAfter {
-		f.count = 0
-	}
-	f.count, f.spent, f.ran, f.last = f.count+1, f.spent+o.ran, o.ran, now
-	pause, again := min(firstPause<<min(f.count-1, 16), longestPause), !f.avoidUntil.IsZero()
-	if again || o.failsElsewhere || o.tookOver && !h.isClosed() || f.count >= giveUpCount || f.spent >= giveUpAfter {
-		pause = max(pause, handOverPause)
-		f.avoidUntil = now.Add(longestPause + 4*o.ran) // others may need as long to fail
-		if o.tookOver || !again && !o.failsElsewhere {
-			h.open(o.ran, now)
-		}
-	}
-	f.retryAt = now.Add(pause)
+	f.add(o.ran, now)
 	h.failures[item] = f
-}
-
-func (h *health) open(ran time.Duration, now time.Time) {
-	h.proof = max(h.proof, shortestProof, 2*ran)
-	if !h.isOpen(now) {
-		h.opened, h.cooldown = now, min(max(2*h.cooldown, firstCooldown), longestCooldown)
+	onTrial := o.failsElsewhere || o.tookOver && !h.isClosed()
+	if f.isGivenUp() || onTrial && o.ran < max(steadyAfter, h.proof) && !h.isExcused(f) {
+		h.giveUp(item, o.tookOver, now)
 	}
 }
 
-func (h *health) close() { *h = health{failures: h.failures} }
+// isExcused reports whether most instances have failed alike since the last attempt began.
+func (h *health) isExcused(f failure) bool { return !h.shared.Before(f.last.Add(-f.ran)) }
+
+// shouldMove reports whether another instance is likely to do better.
+func (h *health) shouldMove(f failure) bool {
+	return f.staysHere() && f.persists(h.level == grouprecord.Down) && !h.isExcused(f)
+}
+
+func (h *health) giveUp(item string, ownFault bool, now time.Time) {
+	f := h.failures[item]
+	f.avoidUntil = now.Add(longestPause + 4*min(f.ran, giveUpAfter)) // others may need as long to fail
+	h.failures[item] = f
+	if ownFault {
+		h.open(f.ran, now)
+	}
+}
+
+// retryAt is when an item may start again.
+func (h *health) retryAt(item string) time.Time {
+	f := h.failures[item]
+	if f.isGivenUp() || h.shouldMove(f) {
+		return f.last.Add(max(f.backoff(), handOverPause))
+	}
+	return f.last.Add(f.backoff())
+}
 
 // running notes work that still runs.
 func (h *health) running(item string, begun, now time.Time) {
-	if begun.After(h.opened) && now.Sub(begun) >= h.proof {
-		h.close()
-	}
-	if now.Sub(begun) >= h.recoveryTime(item) {
+	h.closeIfProven(begun, now)
+	if f, failed := h.failures[item]; now.Sub(begun) >= max(steadyAfter, 2*f.ran, h.proof) {
 		delete(h.failures, item)
+	} else if failed {
+		f.retry = begun
+		h.failures[item] = f
 	}
+}
+
+// assess compares the work on this instance's items with that of the other instances.
+func (h *health) assess(items []string, others []grouprecord.Health, now time.Time) {
+	items = filter(items, func(item string) bool { return !h.failures[item].isGivenUp() })
+	failing := len(filter(items, func(item string) bool { return h.failures[item].isCurrent(now) }))
+	switch {
+	case failing == 0:
+		h.level = grouprecord.Healthy
+	case failing == len(items) && failing > 1:
+		h.level = grouprecord.Down
+	case 2*failing >= len(items):
+		h.level = grouprecord.Failing
+	default:
+		h.level = grouprecord.Degraded
+	}
+	alike := len(filter(others, func(other grouprecord.Health) bool { // a few bad items elsewhere do not excuse a broken instance
+		return other != grouprecord.Healthy && (other != grouprecord.Degraded || h.level != grouprecord.Down)
+	}))
+	if failing > 0 && alike > 0 && 2*(alike+1) > len(others)+1 {
+		h.shared = now
+	}
+}
+
+// giveUpDue gives up those of this instance's items that should move, and returns them.
+func (h *health) giveUpDue(items []string, now time.Time) (given []string) {
+	for _, item := range items {
+		if f := h.failures[item]; h.shouldMove(f) && now.Sub(f.last) >= hearOthers {
+			h.giveUp(item, true, now)
+			given = append(given, item)
+		}
+	}
+	return given
 }
 
 // endRound stops leaving an item to the others once they have all had their turn. Otherwise it
@@ -121,7 +128,7 @@ func (h *health) endRound(others failingSets) {
 func (h *health) expire(now time.Time) {
 	maps.DeleteFunc(h.failures, func(_ string, f failure) bool { return now.Sub(f.last) >= forgetAfter })
 	if len(h.failures) == 0 {
-		h.close()
+		h.breaker, h.level = breaker{}, grouprecord.Healthy
 	}
 }
 
@@ -135,5 +142,5 @@ func (h *health) state(now time.Time) (_ grouprecord.Health, failing []string) {
 	if h.isOpen(now) {
 		return grouprecord.Unhealthy, failing
 	}
-	return grouprecord.Healthy, failing
+	return h.level, failing
 }

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
 var errBroken = errors.New("no database")
@@ -170,4 +172,55 @@ func TestGroupRecoversFromAnOutageOfItsDatabase(t *testing.T) {
 		f.running(longestPause+3*time.Second, 12, ids...)
 		f.even(2*time.Minute, 12, ids...)
 	})
+}
+
+// failUntil is work that fails at once before a time.
+func failUntil(back time.Time) func(context.Context, string) error {
+	return func(ctx context.Context, _ string) error {
+		if time.Now().Before(back) {
+			return errBroken
+		}
+		<-ctx.Done()
+		return nil
+	}
+}
+
+func TestInstanceThatStartsInAnOutageGetsOnlyItsShare(t *testing.T) {
+	eachPlacement(t, func(f *fixture, placement Option) {
+		ids, work := []string{"a", "b", "c", "d"}, failUntil(time.Now().Add(20*time.Second))
+		for _, id := range ids[:3] {
+			f.spreadWork(f.Client(), id, sixty[:12], work, placement)
+		}
+		time.Sleep(18 * time.Second)
+		if groups, err := grouprecord.List(f.Context(), f.Client(), "g"); err != nil || groups[0].Unowned != 12 {
+			f.Errorf("the status hides the outage: %v, %v", groups, err)
+		}
+		f.spreadWork(f.Client(), "d", sixty[:12], work, placement)
+		f.even(15*time.Second, 12, ids...)
+		f.wantPeak(6)
+	})
+}
+
+func TestInstanceThatStaysBrokenAfterAnOutageLosesItsShare(t *testing.T) {
+	eachPlacement(t, func(f *fixture, placement Option) {
+		for id, outage := range map[string]time.Duration{"a": 5 * time.Second, "b": 5 * time.Second, "c": time.Hour} {
+			f.spreadWork(f.Client(), id, sixty[:12], failUntil(time.Now().Add(outage)), placement)
+		}
+		time.Sleep(5 * time.Second)
+		f.running(15*time.Second, 12, "a", "b")
+	})
+}
+
+func TestBadItemsElsewhereDoNotExcuseABrokenInstance(t *testing.T) {
+	now, others := time.Now(), []grouprecord.Health{grouprecord.Degraded, grouprecord.Degraded}
+	for failing, want := range map[int]int{1: 0, 4: 4} {
+		h := health{failures: map[string]failure{}}
+		for i := range failing * giveUpCount {
+			h.failed(sixty[i%failing], outcome{}, now)
+		}
+		h.assess(sixty[:4], others, now)
+		if given := h.giveUpDue(sixty[:4], now.Add(hearOthers)); len(given) != want {
+			t.Errorf("of %d failing items, %v are given up", failing, given)
+		}
+	}
 }

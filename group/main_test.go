@@ -32,6 +32,7 @@ type fixture struct {
 	owners map[string]string
 	tokens map[string]int64
 	starts int
+	peak   int // the most items that one instance has run
 }
 
 func inCluster(t *testing.T, test func(*fixture)) {
@@ -63,6 +64,7 @@ func (f *fixture) spread(c client.RaftLockClient, id string, items []string, opt
 
 func (f *fixture) spreadWork(c client.RaftLockClient, id string, items []string, work func(context.Context, string) error, opts ...Option) (stop func()) {
 	return f.background(func(ctx context.Context) error {
+		load := 0
 		return Spread(ctx, c, "g", items, func(ctx context.Context, item string, token int64) error {
 			f.mu.Lock()
 			if f.owners[item] != "" || token <= f.tokens[item] {
@@ -70,11 +72,14 @@ func (f *fixture) spreadWork(c client.RaftLockClient, id string, items []string,
 			}
 			f.owners[item], f.tokens[item] = id, token
 			f.starts++
+			load++
+			f.peak = max(f.peak, load)
 			f.mu.Unlock()
 			defer func() {
 				f.mu.Lock()
 				defer f.mu.Unlock()
 				delete(f.owners, item)
+				load--
 			}()
 			return work(ctx, item)
 		}, append(opts, WithID(id))...)
@@ -172,6 +177,15 @@ func (f *fixture) isEven(n int, ids ...string) bool {
 func (f *fixture) even(limit time.Duration, n int, ids ...string) {
 	f.Helper()
 	f.within(limit, fmt.Sprint(n, " items are even at ", ids), func() bool { return f.isEven(n, ids...) })
+}
+
+func (f *fixture) wantPeak(most int) {
+	f.Helper()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.peak > most {
+		f.Errorf("one instance has run %d items, want at most %d", f.peak, most)
+	}
 }
 
 // startsDuring returns how often work starts while change runs.

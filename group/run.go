@@ -51,23 +51,27 @@ type run struct {
 	queues    bool // otherwise it only tries: its wait would make the holder give way
 	takesOver bool // the item was running at another instance
 	isRetry   bool // the item has failed here, and runs nowhere
+	standsIn  bool
+	reserves  bool // it holds the lock during its backoff, because sticky placement deals free items out
 	cancel    context.CancelCauseFunc
-	wake      chan struct{} // keeps has changed
+	wake      chan struct{} // keeps or retryAt has changed
 
 	// These belong to the run's goroutine until that has ended.
 	failed bool
 	ran    time.Duration
 
-	mu    sync.Mutex
-	keeps bool // otherwise the work ends when somebody waits
-	phase phase
-	begun time.Time // of the work
+	mu      sync.Mutex
+	keeps   bool // otherwise the work ends when somebody waits
+	phase   phase
+	begun   time.Time // of the work
+	retryAt time.Time // the work begins no earlier
 }
 
 func (s *spreader) start(item string, c claim, pause time.Duration) *run {
 	ctx, cancel := context.WithCancelCause(s.life)
 	r := &run{item: item, queues: c == own, keeps: c.keeps(), takesOver: s.view.runsElsewhere(item, s.self.ID), cancel: cancel, wake: make(chan struct{}, 1)}
 	r.isRetry = s.health.failures[item].count > 0 && !r.takesOver
+	r.standsIn, r.reserves, r.retryAt = c == standIn, c == keep, s.health.retryAt(item)
 	s.all.Go(func() {
 		defer func() { // also if the work ends its goroutine
 			cancel(nil)
@@ -76,10 +80,33 @@ func (s *spreader) start(item string, c claim, pause time.Duration) *run {
 			case <-s.life.Done():
 			}
 		}()
-		s.clock.Sleep(ctx, pause)
+		if s.clock.Sleep(ctx, pause); !r.reserves {
+			s.backOff(ctx, r)
+		}
 		s.attempt(ctx, r)
 	})
 	return r
+}
+
+// backOff waits until the work may begin, or ctx ends.
+func (s *spreader) backOff(ctx context.Context, r *run) {
+	for {
+		r.mu.Lock()
+		left := r.retryAt.Sub(s.clock.Now())
+		r.mu.Unlock()
+		if left <= 0 || !s.clock.SleepUnless(ctx, left, r.wake) {
+			return
+		}
+	}
+}
+
+func (r *run) setRetryAt(at time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !at.Equal(r.retryAt) {
+		r.retryAt = at
+		chans.Signal(r.wake)
+	}
 }
 
 func (r *run) state() (_ phase, begun time.Time) {
@@ -118,7 +145,8 @@ func (r *run) setClaim(c claim, free, ours bool) {
 		r.keeps = c.keeps()
 		chans.Signal(r.wake)
 	}
-	if fits := ours || r.queues && c == own || c.tries() && free; !fits && r.phase == acquiring {
+	tries := c == standIn || c == take && !r.standsIn // a stand-in that gets the item starts over, without its pause
+	if fits := ours || r.reserves || r.queues && c == own || tries && free; !fits && r.phase == acquiring {
 		r.phase = stopping
 		r.cancel(nil)
 	}
@@ -132,6 +160,7 @@ func (s *spreader) attempt(ctx context.Context, r *run) {
 	granted := false
 	err := client.Do(ctx, s.client, grouprecord.ItemLock(s.group, r.item), func(held context.Context, token int64) error {
 		granted = true
+		s.backOff(held, r)
 		s.runWork(held, r, token)
 		return nil
 	}, opts...)

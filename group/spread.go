@@ -22,9 +22,11 @@ const MaxItems = 10_000
 // stops, unless that is the context's own error or cause, not wrapped. See also ErrStuck.
 //
 // Work that returns earlier, or panics, is reported to OnError. It starts again with a new token,
-// after a pause that grows from 100 ms to 30 s. If it keeps failing, another instance takes the item.
+// after a pause that grows from 100 ms to 30 s. If it keeps failing, another instance takes the item,
+// unless most instances fail alike.
 //
 // A repeated item counts once. While instances have different lists, each item runs on one of those that list it.
+// After a change by WithItems, that can take 15 s.
 //
 // Spread returns when all its work has. Its error is that of ctx, or one that would repeat, as with
 // client.Lead. A bad name or option, or more than MaxItems, are client.ErrInvalidArgument.

@@ -37,6 +37,7 @@ type spreader struct {
 	watch    watch
 	view     view
 	previous lastOwners
+	change   listChange
 	claims   map[string]claim
 	runs     map[string]*run
 	health   health
@@ -119,6 +120,7 @@ func (s *spreader) steer() {
 			for range len(s.ended) {
 				s.collect(<-s.ended)
 			}
+			s.assess()
 			s.adjust()
 		case <-s.coldTimer.C:
 			s.cold = false
@@ -143,6 +145,7 @@ func (s *spreader) setView(v view) {
 			return h.List != "" && h.Sticky != grouprecord.Young
 		})
 	}
+	s.change.update(s.view, v, s.previous, now)
 	s.view = v
 	s.plan()
 }
@@ -156,6 +159,11 @@ func (s *spreader) setItems(items []string) {
 	if slices.Equal(items, s.items) {
 		return
 	}
+	s.change.begin(s.listed.List, s.clock.Now())
+	if len(s.items) == 0 && len(s.view.owners) == 0 && s.listed.Sticky == grouprecord.Young { // the cold start is only now
+		s.cold = true
+		s.coldTimer.Reset(min(coldWait, *s.sticky))
+	}
 	s.items, s.listed.List, s.listed.Items = items, hashOfList(items), len(items)
 	replace(s.updates, s.listed)
 	for item, r := range s.runs {
@@ -166,11 +174,41 @@ func (s *spreader) setItems(items []string) {
 	s.plan()
 }
 
-// collect takes in a run that has ended.
+// collect takes in a run that has ended, and retries failed work that stays here.
 func (s *spreader) collect(r *run) {
 	delete(s.runs, r.item)
 	if r.failed {
 		s.health.failed(r.item, outcome{r.ran, r.takesOver, s.view.failing(s.self.ID).count(r.item) > 0}, s.clock.Now())
+	}
+	if _, listed := slices.BinarySearch(s.items, r.item); !listed || !r.failed || !s.health.failures[r.item].staysHere() {
+		return
+	}
+	if s.sticky != nil { // whatever the plan says in the moment in which the item is free
+		s.runs[r.item] = s.start(r.item, keep, 0)
+	} else if s.claims[r.item] == own {
+		s.runs[r.item] = s.start(r.item, own, 0)
+	}
+}
+
+// assess gives up the items that another instance is likely to run better.
+func (s *spreader) assess() {
+	if len(s.health.failures) == 0 {
+		return
+	}
+	now := s.clock.Now()
+	var items []string
+	for item, r := range s.runs {
+		phase, begun := r.state()
+		if phase == working {
+			s.health.running(item, begun, now)
+		}
+		if !begun.IsZero() || r.isRetry {
+			items = append(items, item)
+		}
+	}
+	s.health.assess(items, s.situation().healthOfOthers(), now)
+	for _, item := range s.health.giveUpDue(items, now) {
+		s.runs[item].stop(ErrMoved)
 	}
 }
 
@@ -180,16 +218,15 @@ func (s *spreader) review() {
 	var hanging []string // they cannot start again here, even if their locks are lost
 	waits := false
 	for item, r := range s.runs {
-		switch phase, begun := r.state(); phase {
+		switch phase, _ := r.state(); phase {
 		case acquiring:
 			waits = waits || !r.isRetry
-		case working:
-			s.health.running(item, begun, now)
 		case stuck:
 			hanging = append(hanging, item)
 		}
 	}
 	if troubled {
+		s.assess()
 		s.health.endRound(s.situation().failingAtPeers())
 	}
 	s.health.expire(now)
@@ -202,7 +239,7 @@ func (s *spreader) review() {
 		replace(s.updates, s.listed)
 	}
 	forgot := s.previous.expire(now)
-	if forgot || troubled {
+	if s.change.expire(now) || forgot || troubled {
 		s.plan()
 	}
 	if line := s.log.flush(waits, now); line != nil {
@@ -211,7 +248,7 @@ func (s *spreader) review() {
 }
 
 func (s *spreader) situation() situation {
-	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous}
+	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous, s.change}
 }
 
 // plan follows any change of the situation.
@@ -261,6 +298,7 @@ func (s *spreader) limitTakeovers() {
 func (s *spreader) adjust() {
 	active := 0
 	for item, r := range s.runs {
+		r.setRetryAt(s.health.retryAt(item))
 		r.setClaim(s.claims[item], s.view.isFree(item), s.view.owners[item].id == s.self.ID)
 		if phase, _ := r.state(); phase < stopping {
 			active++
@@ -273,19 +311,21 @@ func (s *spreader) adjust() {
 	if s.capacity != nil {
 		room = min(room, *s.capacity-len(s.runs))
 	}
-	others := s.view.failing(s.self.ID)
-	for item, c := range s.claims {
-		if room > 0 && s.runs[item] == nil && (c == own || c.tries() && s.view.isFree(item)) {
-			s.runs[item] = s.start(item, c, s.pauseBefore(item, c, others.count(item)))
-			room--
+	spare, others := s.change.most(s.view, s.listed)-active, s.view.failing(s.self.ID)
+	for _, queues := range []bool{true, false} { // its own items come first
+		for item, c := range s.claims {
+			if room > 0 && s.runs[item] == nil && (c == own || !queues && c.tries() && s.view.isFree(item) && spare > 0) {
+				s.runs[item] = s.start(item, c, pauseBefore(c, others.count(item)))
+				room, spare = room-1, spare-1
+			}
 		}
 	}
 }
 
 // pauseBefore grows with the number of other instances at which the item fails. So an item that
 // fails everywhere backs off in a large group, too.
-func (s *spreader) pauseBefore(item string, c claim, failsAt int) time.Duration {
-	pause := max(0, s.health.failures[item].retryAt.Sub(s.clock.Now()), min(time.Duration(failsAt-1)*time.Second, longestPause/3))
+func pauseBefore(c claim, failsAt int) time.Duration {
+	pause := max(0, min(time.Duration(failsAt-1)*time.Second, longestPause/3))
 	if c == standIn {
 		pause += lockPause
 	}

@@ -38,15 +38,17 @@ func (n *node) add()            { n.locks, n.load = n.locks+1, n.load+1 }
 func stickyClaims(s situation) map[string]claim {
 	p := newStickyPlan(s)
 	free, failing := p.countLoads()
-	// The items of an instance that has ended young go to steady ones. Otherwise a crash loop
-	// would get them back at each start, as the least loaded instance.
+	// The items of an instance that has ended young go to steady ones, within a bound. Otherwise
+	// a crash loop would get them back at each start, as the least loaded instance.
 	dropped := filter(free, func(item string) bool { return s.previous[item].young })
 	free = filter(free, func(item string) bool { return !s.previous[item].young })
-	unsure := p.deal(dropped, quotas(len(dropped), p.nodes, true), take)
-	unsure = append(unsure, p.deal(free, quotas(len(free), p.nodes, false), take)...)
+	unsure := p.deal(dropped, quotas(len(dropped), p.nodes, twiceTheShare(len(s.items), p.healthy())), take)
+	unsure = append(unsure, p.deal(free, quotas(len(free), p.nodes, 0), take)...)
 	p.placeFailing(failing)
-	p.evenOut(len(failing))
-	p.deal(unsure, quotas(len(unsure), p.peers, false), standIn)
+	if !s.change.isUnderWay() {
+		p.evenOut(len(failing))
+	}
+	p.deal(unsure, quotas(len(unsure), p.peers, 0), standIn)
 	return p.claims
 }
 
@@ -65,6 +67,8 @@ func newStickyPlan(s situation) *stickyPlan {
 	p.peers = filter(p.nodes, func(n *node) bool { return n.peer })
 	return p
 }
+
+func (p *stickyPlan) healthy() int { return len(filter(p.nodes, (*node).isHealthy)) }
 
 // countLoads leaves running items where they are. The item of an instance that has left counts as free.
 func (p *stickyPlan) countLoads() (free, failing []string) {
@@ -90,18 +94,19 @@ func (p *stickyPlan) countLoads() (free, failing []string) {
 		case n != nil && n.peer:
 			n.load++
 			n.movable = append(n.movable, item)
-		case !p.runsElsewhere(item, p.self.ID):
+		case !p.runsElsewhere(item, p.self.ID) && !p.change.removes(item, p.view, p.self):
 			free = append(free, item)
 		}
 	}
 	return free, failing
 }
 
-// leastLoaded returns nil if no node has room. Health counts before the load.
-func leastLoaded(nodes []*node, preferSteady bool) (best *node) {
+// leastLoaded returns nil if no node has room. Health counts before the load, and a steady node
+// comes first while its load is below steadyUpTo.
+func leastLoaded(nodes []*node, steadyUpTo int) (best *node) {
 	lowest := uint64(math.MaxUint64)
 	for _, n := range nodes {
-		rank := penalty(!n.isHealthy())<<33 | penalty(preferSteady && !n.isSteady())<<32 | uint64(n.load)
+		rank := penalty(!n.isHealthy())<<33 | penalty(!n.isSteady() || n.load >= steadyUpTo)<<32 | uint64(n.load)
 		if rank < lowest && n.hasRoom() {
 			best, lowest = n, rank
 		}
@@ -110,10 +115,10 @@ func leastLoaded(nodes []*node, preferSteady bool) (best *node) {
 }
 
 // quotas adds up to count items to the loads, and returns how many each node gets.
-func quotas(count int, nodes []*node, preferSteady bool) map[*node]int {
+func quotas(count int, nodes []*node, steadyUpTo int) map[*node]int {
 	quota := map[*node]int{}
 	for range count {
-		n := leastLoaded(nodes, preferSteady)
+		n := leastLoaded(nodes, steadyUpTo)
 		if n == nil {
 			break
 		}
@@ -128,12 +133,14 @@ func quotas(count int, nodes []*node, preferSteady bool) map[*node]int {
 func (p *stickyPlan) deal(items []string, quota map[*node]int, c claim) (unsure []string) {
 	give := func(item string, n *node) {
 		quota[n]--
-		switch {
+		switch last := p.byID[p.previous[item].id]; {
 		case !n.peer:
 			unsure = append(unsure, item)
 		case n.ID != p.self.ID:
 		case c == take && !p.isFree(item):
 			p.claims[item] = own
+		case c == take && last != nil && last != n: // if its work has failed, the last owner takes it again
+			p.claims[item] = standIn
 		default:
 			p.claims[item] = c
 		}
@@ -185,17 +192,17 @@ func (p *stickyPlan) placeFailing(items []string) {
 func (p *stickyPlan) evenOut(failing int) {
 	receivers := filter(p.peers, func(n *node) bool { return n.isHealthy() && n.isSteady() })
 	for range failing {
-		if n := leastLoaded(receivers, false); n != nil {
+		if n := leastLoaded(receivers, 0); n != nil {
 			n.load++
 		}
 	}
 	most := math.MaxInt
-	if healthy := len(filter(p.nodes, (*node).isHealthy)); healthy > len(receivers) {
+	if healthy := p.healthy(); healthy > len(receivers) {
 		most = max(1, len(p.items)/healthy) // more would move again when the others get their share
 	}
 	quota, surplus := map[*node]int{}, map[*node]int{}
 	for {
-		from, to := p.mostLoaded(surplus), leastLoaded(receivers, false)
+		from, to := p.mostLoaded(surplus), leastLoaded(receivers, 0)
 		if from == nil || to == nil || from.load-to.load < 2 || to.load >= most {
 			break
 		}

@@ -148,6 +148,25 @@ func TestCrashLoopTakesNothing(t *testing.T) {
 	})
 }
 
+func TestQuickRollbackKeepsTheLoadSpread(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		var stops []func()
+		for _, id := range numbered("old", 5) {
+			stops = append(stops, f.spread(f.Client(), id, sixty[:20], sticky))
+		}
+		time.Sleep(stickyDelay + time.Second)
+		for i, id := range numbered("new", 8) {
+			next := f.spread(f.Client(), id, sixty[:20], sticky)
+			time.Sleep(time.Second / 2)
+			stops[i%4]()
+			stops[i%4] = next
+			time.Sleep(time.Second / 2)
+		}
+		f.running(0, 20, append(numbered("old", 5), numbered("new", 8)...)...)
+		f.wantPeak(8)
+	})
+}
+
 func TestNewItemsInterruptNoRunningOne(t *testing.T) {
 	inCluster(t, func(f *fixture) {
 		ids, lists := []string{"a", "b", "c"}, map[string]chan []string{}

@@ -44,10 +44,13 @@ const (
 // Health says whether an instance can run work. It is empty for builds that do not announce it.
 type Health string
 
-// An unhealthy instance keeps its running items, and gets others only if nobody else can.
+// Only Unhealthy affects placement, so builds that lack the other values read them as Healthy.
 const (
 	Healthy   Health = "ok"
-	Unhealthy Health = "unhealthy"
+	Degraded  Health = "degraded"  // some of its work fails, and is retried in place
+	Failing   Health = "failing"   // at least half of it does
+	Down      Health = "down"      // all of it does, which is more than one item
+	Unhealthy Health = "unhealthy" // it keeps its running items, and gets others only if nobody else can
 )
 
 // Stage says whether an instance has been up for its sticky delay. It is empty without sticky placement.

@@ -56,6 +56,12 @@ func TestAnnouncementWithHealthAndStickyPlacement(t *testing.T) {
 	if fmt.Sprint(h) != fmt.Sprint(want) || !maps.Equal(want.Encode(), lock.Metadata) || !h.Failing.Has(KeyOf("7")) || h.Failing.Has(KeyOf("8")) {
 		t.Errorf("it is read as %+v", h)
 	}
+	for text, want := range map[string]Health{"ok": Healthy, "degraded": Degraded, "failing": Failing, "down": Down} {
+		lock.Metadata[healthKey] = text
+		if h, _ := HolderOf(&lock); h.Health != want {
+			t.Errorf("%q is read as %q", text, h.Health)
+		}
+	}
 	lock.Metadata[failingKey] = "AAAA"
 	if h, _ := HolderOf(&lock); h.Failing != "" {
 		t.Error("a malformed set is not empty")

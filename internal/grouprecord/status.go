@@ -86,8 +86,11 @@ func (t *tally) status(name string) Status {
 	}
 	s.Unowned, s.ListsDiffer, s.Spreads = s.Items, len(lists) > 1, len(lists) > 0
 	for id, items := range t.owned {
-		s.Unowned = max(0, s.Unowned-items)
-		if _, lives := t.announced[id]; !lives {
+		lock, lives := t.announced[id]
+		if !lives || Health(lock.Metadata[healthKey]) != Down { // that one holds its locks only to retry
+			s.Unowned = max(0, s.Unowned-items)
+		}
+		if !lives {
 			s.Instances = append(s.Instances, Instance{ID: id, Items: items, Gone: true})
 		}
 	}

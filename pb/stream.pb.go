@@ -140,7 +140,7 @@ type Replies struct {
 	Waited []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
 	// The member's version, in its first message.
 	Version uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
-	// How many streams the member serves at this port, or 0 if it does not tell. Each client
+	// How many streams at this port have lately sent an acquire, or 0 if it does not tell. Each client
 	// should take only its share of the member's capacity for granted. Version 2.
 	Clients uint32 `protobuf:"varint,8,opt,name=clients,proto3" json:"clients,omitempty"`
 	// The member has a standing queue of acquires. Keep fewer of them open. RaftLock has the

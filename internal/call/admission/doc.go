@@ -14,11 +14,19 @@
 //
 // The bound is an adaptive concurrency limit that follows the latency gradient, the delay-based
 // method of Netflix's concurrency-limits: new limit = open calls × target time / measured time.
-// A call that times out lowers it only if it had time for two normal answers, and a cancelled call
-// never does. Fast answers raise it, and a second without congestion restores it.
+// Fast answers raise it, and a second without congestion restores it.
 //
-// A small client has few answers to learn from. So a member adds Feedback to each: how many clients
-// share it, and an explicit congestion notification while its own gate has a standing queue.
+// Slow answers alone are no overload. They lower the limit only to 64, and the latency at that limit
+// becomes the new normal. An overload begins with one of these signs, and ends after a second
+// without any, in which no caller was shed:
+//
+//   - The member's Feedback says that its own gate has a standing queue.
+//   - A call has timed out although it had time for a slow answer.
+//   - Many calls time out, and none has been answered for a second, or ever.
+//
+// Only then does the limit fall to the client's share of the member, which counts only clients that
+// send acquires. Otherwise the share just holds new calls back while all open ones are overdue, until
+// the next answer. A cancelled call changes nothing.
 //
 // The queue is an adaptive LIFO: callers go in their order, until congestion makes one run out of
 // time. Then the newest go first, but every eighth turn goes to the one that has waited longest.

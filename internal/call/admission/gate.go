@@ -146,7 +146,7 @@ func (g *Gate) Hear(f Feedback) {
 	f.Clients = cmp.Or(f.Clients, g.mu.limit.member.Clients)
 	g.mu.limit.member = f
 	if f.Overloaded {
-		g.mu.limit.noteCongestion(sample{at: g.clock.Now(), open: g.mu.taken})
+		g.mu.limit.noteOverload(g.mu.taken, g.clock.Now())
 	}
 }
 
@@ -170,8 +170,11 @@ func (g *Gate) giveUp(p *Place, outOfTime bool) (overloaded bool) {
 	if overloaded {
 		g.mu.shed = now
 	}
-	if overloaded && outOfTime && p.Waited+now.Sub(p.since) > g.mu.limit.ample() {
+	if overloaded && outOfTime && p.Waited+now.Sub(p.since) > g.mu.limit.target() {
 		g.mu.waiting.newestFirst = true
+	}
+	if outOfTime {
+		g.mu.limit.shed(now)
 	}
 	switch {
 	case p.list != nil:
@@ -218,7 +221,9 @@ func (g *Gate) note(p *Place, how outcome, now time.Time) {
 		l.answered(s)
 	case withdrawn:
 		g.mu.answered, g.mu.expecting = now, now
-		l.measure(s)
+		if !l.isOverloaded(now) { // otherwise it shows the backlog
+			l.measure(s)
+		}
 	case shedByMember:
 		g.mu.answered, g.mu.shed = now, now
 		fallthrough
@@ -226,6 +231,6 @@ func (g *Gate) note(p *Place, how outcome, now time.Time) {
 		q.newestFirst = l.missed(s) || q.newestFirst
 	case cancelled:
 		// HTTP tells no deadline. If its callers hang up just after a long wait, the order wastes each place.
-		q.newestFirst = p.Waited > l.ample() || q.newestFirst
+		q.newestFirst = p.Waited > l.target() || q.newestFirst
 	}
 }

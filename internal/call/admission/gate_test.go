@@ -244,6 +244,32 @@ func TestOverloadedMemberLowersTheLimitToTheClientsShare(t *testing.T) {
 	}
 }
 
+func TestSlowAnswersAloneDoNotApplyTheShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, 0)
+		c.gate.Hear(Feedback{Clients: 256})
+		c.acquire(t.Context())
+		c.roundTrip = 200 * time.Millisecond
+		if c.acquire(t.Context()); c.limit() < lowLimit {
+			t.Errorf("the limit is %v", c.limit())
+		}
+	})
+}
+
+func TestClientThatGetsNoAnswerLowersItsLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(1000, time.Second)
+		if c.load(30, deadline(time.Second/2), time.Second/4); c.limit() > minLimit {
+			t.Errorf("the limit is %v", c.limit())
+		}
+		c.roundTrip = time.Millisecond
+		time.Sleep(withdrawalCounts)
+		if got := c.load(30, deadline(time.Second/2), time.Second/4); got < 900 {
+			t.Errorf("afterwards, there are %d grants a second", got)
+		}
+	})
+}
+
 func TestClientOfAFleetHoldsCallsBackOnlyWhileAnswersAreOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(1000, 0)

@@ -24,6 +24,8 @@ const (
 	smoothing = 16
 	// Of the firstAnswers, the fastest counts. The others may include a connection's set-up.
 	firstAnswers = 4
+	// A call with less time than shortDeadline may miss its answer even on an idle cluster.
+	shortDeadline = 4 * slack
 	// calmAfter is how long a sign of congestion counts.
 	calmAfter = time.Second
 )
@@ -35,19 +37,18 @@ type limit struct {
 	size float64
 	// base is how long an answer takes at the floor, or below; 0 before the first one. If it is
 	// too short, the limit shrinks to its floor, where each answer corrects it.
-	base time.Duration
-	// normal is the same without congestion. On a slow cluster, lowLimit calls already delay each other.
-	// If it is too short, the limit shrinks to the least.
-	normal  time.Duration
+	base    time.Duration
 	answers int // up to firstAnswers
-	// congested is the time of the latest sign of congestion.
-	congested time.Time
-	member    Feedback
+	member  Feedback
+
+	missing  time.Time // the first timeout since an acquire was answered
+	lowered  time.Time // when there was last a reason to lower the limit
+	overload time.Time // the latest sign of one
 }
 
 // Feedback is what a member tells about its load. The zero value is that of a member that tells nothing.
 type Feedback struct {
-	Clients    uint32 // that share the member; 0 if that is not told
+	Clients    uint32 // that send acquires to the member; 0 if that is not told
 	Overloaded bool
 }
 
@@ -66,12 +67,9 @@ type sample struct {
 // target is how long an answer may take.
 func (l *limit) target() time.Duration { return 2*l.base + slack }
 
-// ample is so much time that only congestion can use it up.
-func (l *limit) ample() time.Duration { return 2*l.normal + slack }
-
-// floor is how far slow answers lower the limit. The floors of all clients add up to firstLimit at most,
+// share is this client's part of the member. The shares of all clients add up to firstLimit at most,
 // as long as each gets one place.
-func (l *limit) floor() float64 {
+func (l *limit) share() float64 {
 	switch {
 	case l.member.Clients > 0:
 		return min(max(firstLimit/float64(l.member.Clients), 1), lowLimit)
@@ -81,39 +79,48 @@ func (l *limit) floor() float64 {
 	return lowLimit
 }
 
-// least is how far timeouts lower the limit.
-func (l *limit) least() float64 { return min(minLimit, l.floor()) }
+func (l *limit) isOverloaded(now time.Time) bool { return now.Sub(l.overload) < calmAfter }
+
+// floor is how far slow answers lower the limit.
+func (l *limit) floor(now time.Time) float64 {
+	if l.isOverloaded(now) {
+		return l.share()
+	}
+	return lowLimit
+}
 
 // whileOverdue is the limit while all open calls are overdue. Without it, a burst would pass
 // the gates of many clients whole, before the first slow answer lowers their limits.
-func (l *limit) whileOverdue() float64 { return min(l.size, maxGrowth*l.floor()) }
+func (l *limit) whileOverdue() float64 { return min(l.size, maxGrowth*l.share()) }
 
 // measure takes an answer in, and returns by which factor its gate could have had more calls. Below 1,
 // it lowers the limit.
 func (l *limit) measure(s sample) (gradient float64) {
+	floor := l.floor(s.at)
 	if l.answers < firstAnswers {
 		l.answers++
 		l.base = min(cmp.Or(l.base, s.took), s.took)
-		l.normal = l.base
 	}
-	l.base = estimate(l.base, s.took, l.isLight(s, l.floor()))
-	l.normal = estimate(l.normal, s.took, l.isLight(s, l.least()))
+	if s.took < l.base || float64(s.calls) < floor+1 && !l.member.Overloaded {
+		l.base += (min(s.took, l.target()) - l.base) / 8 // one election must not count for long
+	}
 	gradient = min(float64(l.target())/float64(s.took), maxGrowth)
 	if l.member.Overloaded {
 		gradient = min(gradient, backOff)
 	}
 	if gradient < 1 {
-		l.noteCongestion(s)
-		l.moveTo(min(max(float64(s.calls)*gradient, l.floor()), l.size), s)
+		l.lowered = s.at
+		l.moveTo(min(max(float64(s.calls)*gradient, floor), l.size), s)
 	}
 	return gradient
 }
 
 // answered is measure for an acquire. Only those can raise the limit.
 func (l *limit) answered(s sample) {
+	l.missing = time.Time{}
 	gradient := l.measure(s)
 	if s.deadline > 0 { // growth leaves a caller half of the time that it can spare
-		gradient = min(gradient, float64(l.normal/2+s.deadline/2)/float64(s.took))
+		gradient = min(gradient, float64(l.base/2+s.deadline/2)/float64(s.took))
 	}
 	room := float64(s.calls) * gradient
 	if !s.wanted {
@@ -124,39 +131,41 @@ func (l *limit) answered(s sample) {
 	}
 }
 
-// isLight reports whether an answer came under a light load. While callers wait, that takes a limit
-// that is down at its bottom. Otherwise many clients would take each other's load for normal.
-func (l *limit) isLight(s sample, bottom float64) bool {
-	return !l.member.Overloaded && s.calls <= lowLimit && (!s.wanted || l.size < bottom+0.5)
-}
-
-// estimate is a moving average of answer times. Only an answer under a light load can raise it.
-func estimate(average, took time.Duration, light bool) time.Duration {
-	if light || took < average {
-		return average + (min(took, 2*average+slack)-average)/8 // one election must not count for long
-	}
-	return average
-}
-
-// missed takes in a call that ran out of time, and reports whether that shows congestion. It does
-// not if the call had too little time for a normal answer.
-func (l *limit) missed(s sample) (congested bool) {
-	if l.normal == 0 || s.took <= 2*l.normal || s.took <= l.ample() && !s.wanted {
+// missed takes in a call that ran out of time, and reports whether that shows an overload. It does if
+// the call had time for a slow answer, or for a normal one during an overload, whose queues are part
+// of the base. If many calls get no answer at all, the limit drops at once, like TCP's window.
+func (l *limit) missed(s sample) (overload bool) {
+	least, many := min(minLimit, l.share(), l.size), s.open > minLimit && s.took >= shortDeadline
+	l.missing = cmp.Or(l.missing, s.at)
+	switch {
+	case many && l.base == 0: // it has not even heard its share
+		l.size, least = 1, 1
+	case many && s.at.Sub(l.missing) >= calmAfter:
+		l.size = least
+	case l.isOverloaded(s.at) && s.took > max(l.base, shortDeadline):
+	case l.base == 0 || s.took <= l.target():
 		return false
 	}
-	l.noteCongestion(s)
-	l.size = max(l.size-0.5, min(l.least(), l.size)) // if all calls of a round trip miss, it halves
+	l.noteOverload(s.open, s.at)
+	l.size = max(l.size-0.5, least) // if all calls of a round trip miss, it halves
 	return true
 }
 
-// noteCongestion drops the places that are not in use. Taking only some of those would change nothing.
-func (l *limit) noteCongestion(s sample) {
-	l.congested, l.size = s.at, min(l.size, max(float64(s.open), l.floor()))
+// noteOverload drops the places that are not in use. Taking only some of those would change nothing.
+func (l *limit) noteOverload(open int, now time.Time) {
+	l.lowered, l.overload, l.size = now, now, min(l.size, max(float64(open), l.share()))
+}
+
+// shed takes in a caller that has waited in vain. That prolongs an overload, which the limit now hides from the member.
+func (l *limit) shed(now time.Time) {
+	if l.isOverloaded(now) {
+		l.lowered, l.overload = now, now
+	}
 }
 
 // recover restores the first limit if the congestion is over.
 func (l *limit) recover(now time.Time) {
-	if l.size < firstLimit && now.Sub(l.congested) >= calmAfter {
+	if l.size < firstLimit && now.Sub(l.lowered) >= calmAfter {
 		l.size, l.member.Overloaded = firstLimit, false
 	}
 }

@@ -35,7 +35,7 @@ func (p *Place) IsOverloaded() bool {
 	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	many := float64(g.mu.taken) > max(g.mu.limit.floor(), minLimit-1)
+	many := float64(g.mu.taken) > max(g.mu.limit.share(), minLimit-1)
 	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && many
 }
 

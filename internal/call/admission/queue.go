@@ -40,9 +40,9 @@ func (q *queue) remove(p *Place) *Place {
 // next removes the caller whose turn it is. It returns nil if that one has no time left for an
 // answer; it then waits until it gives up. The queue must not be empty.
 func (q *queue) next(now time.Time, l *limit) *Place {
-	q.setLateAside(now, l.ample())
+	q.setLateAside(now, l.target())
 	q.turns++
-	turn, needed := q.fresh.Front(), l.normal
+	turn, needed := q.fresh.Front(), l.base
 	switch {
 	case q.fresh.Len() == 0:
 		turn, needed = q.late.Back(), l.target()

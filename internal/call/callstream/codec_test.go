@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -64,7 +65,7 @@ func TestGoldenGreeting(t *testing.T) {
 	withLink(t, func(t *testing.T, l *link) {
 		l.overloaded.Store(true)
 		const start = "1207636c7573746572 1a066c6561646572 2801 3802"
-		for _, want := range []string{start + "4001 4801", start + "4002 4801"} {
+		for _, want := range []string{start + "4001 4801", start + "4001 4801", start + "4002 4801"} {
 			wire, err := pb.NewCallsClient(l.conn).Open(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -73,6 +74,11 @@ func TestGoldenGreeting(t *testing.T) {
 			if got, _ := proto.Marshal(greeting); err != nil || !bytes.Equal(got, unhex(t, want)) {
 				t.Errorf("the greeting is %x, %v; want %s", got, err, want)
 			}
+			// Only now does the stream count as a client.
+			if err := wire.Send(&pb.Requests{Items: appendRequest(nil, &Request{Kind: Acquire, LockID: "a"}), Number: 1}); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
 		}
 	})
 }

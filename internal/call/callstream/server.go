@@ -60,8 +60,8 @@ type Server struct {
 	// False declines the call of a new worker; that worker is counted out, too.
 	CountCalls func(stream context.Context, n int64) bool
 
-	load    // of all streams
-	streams atomic.Int32
+	load   // of all streams
+	active activeClients
 
 	connections inflight.Keyed[any, *load] // by the client's address
 }
@@ -80,8 +80,9 @@ type session struct {
 	working sync.WaitGroup
 
 	// These belong to the reader.
-	cancels   int // how many the client may still send
-	oversized int // see maxOversized
+	cancels   int       // how many the client may still send
+	oversized int       // see maxOversized
+	counted   time.Time // see activeClients.add
 
 	mu struct {
 		sync.Mutex
@@ -112,8 +113,6 @@ type violation struct{ error }
 func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan struct{}) error {
 	conn, disconnect := s.connect(wire.Context())
 	defer disconnect()
-	s.streams.Add(1)
-	defer s.streams.Add(-1)
 	x := &session{
 		server: s, conn: conn, wire: wire, handler: handler, base: context.WithoutCancel(wire.Context()),
 		wake: make(chan struct{}, 1), hired: make(chan struct{}, 1), ended: make(chan error, 1),
@@ -219,6 +218,7 @@ func (x *session) dispatch(frame *pb.Requests) error {
 	b := &burst{end: x.server.Member.BeginBurst()}
 	b.starting.Add(1)
 	defer b.started()
+	acquires := false
 	const atOnce = 32 // under one lock
 	var requestRoom [atOnce]Request
 	var workerRoom [atOnce]*worker
@@ -228,10 +228,14 @@ func (x *session) dispatch(frame *pb.Requests) error {
 			requests = append(requests, d.request())
 			if req := &requests[len(requests)-1]; req.Kind == Acquire {
 				req.Asker, req.wantsQueued = frame.GetAsker(), frame.GetVersion() > 0
+				acquires = true
 			}
 		}
 		if d.err != nil {
 			return violation{d.err}
+		}
+		if acquires {
+			x.counted = x.server.active.add(x.counted, x.server.Clock.Now())
 		}
 		workers, err := x.take(requests, workerRoom[:0])
 		b.starting.Add(int64(len(workers)))
@@ -385,7 +389,7 @@ func (x *session) send(d delivery, sent *counter, limit clock.Timer) error {
 		frame := &pb.Replies{Items: items, Cluster: cluster, Leader: leader, Last: d.last && i == len(d.frames)-1, Number: sent.next()}
 		frame.Waited, d.waited = d.waited, nil
 		if cluster != "" { // otherwise the client may be a stranger
-			frame.Clients, frame.Overloaded = uint32(x.server.streams.Load()), x.server.Member.IsOverloaded()
+			frame.Clients, frame.Overloaded = x.server.active.count(), x.server.Member.IsOverloaded()
 		}
 		if frame.Number == 1 {
 			frame.Version = version

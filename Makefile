@@ -94,7 +94,7 @@ race-long: ## run every test under the race detector (LONGPKGS=packages)
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
-	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a cf7d444b' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
+	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture torture-fixed fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a cf7d444b' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
 
 .PHONY: newest-grpc
 newest-grpc: ## test the servers, the clients and the limits on memory with the newest grpc-go
@@ -230,6 +230,10 @@ sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the 
 torture: ## torment clusters of processes for DURATION (10m)
 	scripts/torture.sh '$(DURATION)'
 
+.PHONY: torture-fixed
+torture-fixed: ## the same with fixed members instead of Join
+	FIXED=yes scripts/torture.sh '$(DURATION)'
+
 .PHONY: torture-disk
 torture-disk: ## break each system call and byte of a member's life (half an hour)
 	RAFTLOCK_LONG=1 RAFTLOCK_EVERY=1 $(GO) test ./internal/adapter/walstore ./embed -run 'AtEverySystemCall$$|DamagedSnapshot' -v -count=1 -timeout 0
@@ -238,7 +242,7 @@ torture-disk: ## break each system call and byte of a member's life (half an hou
 soak: DURATION = 20m
 soak: ## full rate for DURATION (20m): memory, goroutines, descriptors, disk; the figures are in bin/soak.csv
 	@mkdir -p bin
-	$(GO) test ./tests/e2e -run '^TestSoak$$' -v -count=1 -timeout 0 -e2e.soak=$(DURATION) -e2e.soak.out=$(CURDIR)/bin
+	$(GO) test ./tests/e2e -run '^TestSoak$$' -v -count=1 -timeout 0 -e2e.soak=$(DURATION) -e2e.soak.out=$(CURDIR)/bin $(if $(FIXED),-e2e.fixed)
 
 .PHONY: cover
 cover: ## measure how much of the code, generated aside, the tests reach

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Usage: torture.sh DURATION
 # Injects faults into clusters of real processes. NOTRACE=yes leaves out those that need strace.
+# FIXED=yes runs fixed members instead of Join.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"
@@ -17,6 +18,9 @@ flags=("-e2e.torture=$1")
 if [[ -n ${NOTRACE:-} ]] || ! strace_can_attach; then
 	echo 'torture: THREE FAULTS ARE LEFT OUT: without strace no disk fails, is slow or hangs'
 	flags+=(-e2e.notrace)
+fi
+if [[ -n ${FIXED:-} ]]; then
+	flags+=(-e2e.fixed)
 fi
 mkdir -p bin
 "$GO" test ./tests/e2e -run '^(TestTorture|TestKillAll)$' -v -count=1 -timeout 0 -artifacts -outputdir "$PWD/bin" "${flags[@]}"

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -23,6 +25,8 @@ type childConfig struct {
 	DataDir string
 	Cluster map[string]string
 	Tick    time.Duration
+	// Secret makes the member use Join, with the addresses of Cluster.
+	Secret string
 	// RequestTimeout is the member's; 0 is its default.
 	RequestTimeout time.Duration
 	// Snapshots are the member's; zero is its default.
@@ -164,11 +168,17 @@ func (c *child) open(cfg childConfig) (err error) {
 }
 
 func openChild(cfg childConfig) (*embed.Member, error) {
-	return embed.Open(embed.Config{
+	member := embed.Config{
 		Name: cfg.Name, DataDir: cfg.DataDir, InitialCluster: cfg.Cluster, Standalone: len(cfg.Cluster) < 2, TickInterval: cfg.Tick,
 		RequestTimeout: cfg.RequestTimeout, ListenClient: cfg.ListenClient, Snapshots: cfg.Snapshots,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
-	})
+	}
+	if cfg.Secret != "" {
+		member.Join, member.Secret = slices.Sorted(maps.Values(cfg.Cluster)), cfg.Secret
+		member.InitialCluster, member.ListenClient, member.ListenPeer = nil, "", cfg.Cluster[cfg.Name]
+		member.AutoInit, member.InitPause = true, time.Millisecond
+	}
+	return embed.Open(member)
 }
 
 func (c *child) say(a answer, err error) {

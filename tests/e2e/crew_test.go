@@ -272,7 +272,7 @@ func expect(want, err error) error {
 // visitors are programs that come, want one lock that nobody has ever had, and
 // go: at a rate of their own, so that the cluster has the same to remember of
 // them however fast the others are. They dial anew every so often.
-func (w *crew) visitors(endpoints []string, every time.Duration) {
+func (w *crew) visitors(connect func() (client.Client, error), every time.Duration) {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for i := 0; ; i++ {
@@ -283,7 +283,7 @@ func (w *crew) visitors(endpoints []string, every time.Duration) {
 		}
 		var err error
 		if name := fmt.Sprintf("%s-visitor-%d", w.name, i); i%64 == 0 {
-			err = visit(w.ctx, endpoints, name)
+			err = visit(w.ctx, connect, name)
 		} else {
 			err = client.Do(w.ctx, w.client, name, nothing, client.WithTTL(10*time.Second))
 		}
@@ -302,8 +302,8 @@ func (w *crew) visitors(endpoints []string, every time.Duration) {
 }
 
 // visit is a program's whole life.
-func visit(ctx context.Context, endpoints []string, lock string) error {
-	c, err := client.Dial(client.Config{Endpoints: endpoints})
+func visit(ctx context.Context, connect func() (client.Client, error), lock string) error {
+	c, err := connect()
 	if err != nil {
 		return err
 	}

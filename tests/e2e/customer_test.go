@@ -30,6 +30,7 @@ const (
 type customerConfig struct {
 	Name      string
 	Endpoints []string
+	Secret    string
 	Journal   string // the file to write what happens to
 	Base      bootTime
 	Seed      uint64
@@ -65,7 +66,7 @@ func (s *customer) run() (err error) {
 	if s.cfg.Seed%3 == 0 { // the others use the stream
 		mode = client.StreamOff
 	}
-	c, err := client.Dial(client.Config{
+	c, err := dialWithSecret(s.cfg.Secret, client.Config{
 		Endpoints: s.cfg.Endpoints, DialTimeout: time.Second, RequestTimeout: 3 * time.Second, RetryPolicy: policy, Stream: mode,
 	})
 	if err != nil {

@@ -12,5 +12,8 @@
 //   - TestSoak has three members work at full rate, and looks for what grows. make soak runs
 //     it for 20 minutes, and draws the curves.
 //
+// TestTorture and TestSoak use Join with a secret. With -e2e.fixed, or FIXED=yes for make, they
+// run fixed members without TLS, as the other tests do.
+//
 // Failing disks need strace, and TestSoak needs /proc. Without them those tests are skipped.
 package e2e

@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os/exec"
 	"strconv"
@@ -32,6 +33,8 @@ func faults() []fault {
 		{name: "kill -9 of some members", members: 2, strike: func(a *arena) func() { return a.killMembers(2 + a.d.IntN(len(a.servers)-1)) }},
 		{name: "kill -9 of all members", members: 3, strike: func(a *arena) func() { return a.killMembers(len(a.servers)) }},
 		{name: "SIGSTOP of a member", members: 1, strike: (*arena).stopMember},
+		{name: "busy host", members: 1, strike: func(a *arena) func() { return a.occupyHosts(1) }},
+		{name: "all hosts busy", members: 3, strike: func(a *arena) func() { return a.occupyHosts(len(a.servers)) }},
 		{name: "SIGSTOP of a program", strike: (*arena).stopCustomer},
 		{name: "kill -9 of a program", strike: (*arena).killCustomer},
 		{name: "failing disk", members: 1, disk: true, traces: true, strike: (*arena).failDisk},
@@ -105,7 +108,7 @@ func (a *arena) killCustomer() func() {
 func (a *arena) failDisk() func() {
 	s := a.victim()
 	s.mayEnd("input/output error")
-	return a.endByDisk(s, a.inject(s, "error=EIO:when="+strconv.Itoa(1+a.d.IntN(10))+"+"))
+	return a.endByDisk(s, a.inject(s, "error=EIO:when="+strconv.Itoa(1+a.d.IntN(3))+"+")) // strace counts for each thread
 }
 
 // fillDisk has no file grow any more: the kernel refuses it as it would with a disk or
@@ -123,13 +126,17 @@ func (a *arena) fillDisk() func() {
 	return a.endByDisk(s, func() {})
 }
 
-// endByDisk waits until a member has ended by its disk, and starts it again.
+// endByDisk waits until a member has ended by its disk, and starts it again. A spare
+// writes nothing, so it need not notice.
 func (a *arena) endByDisk(s *server, detach func()) func() {
 	return func() {
-		if !s.awaitEnd(recovery) {
-			a.t.Errorf("%s does not notice that its disk fails", s.name)
-			s.kill()
-		}
+		a.eventually(s.name+" notices that its disk fails", func() error {
+			if !s.awaitEnd(time.Second) && !a.isSpare(s) {
+				return errors.New("it still runs")
+			}
+			return nil
+		})
+		s.kill()
 		detach()
 		a.start(s)
 	}
@@ -305,12 +312,19 @@ func (a *arena) cutClients() func() {
 }
 
 // replaceMember takes the disk of a member away and gives its place to an empty
-// one, as docs/guides/fixed-members.md says.
+// one, as docs/guides/fixed-members.md says. With Join, the cluster does that by itself.
 func (a *arena) replaceMember() func() {
 	s := a.victim()
 	s.kill()
 	if err := s.wipe(); err != nil {
 		a.t.Fatal(err)
+	}
+	if !a.fixed {
+		return func() {
+			a.start(s)
+			a.awaitAll()
+			a.awaitVoters()
+		}
 	}
 	return func() {
 		a.eventually(s.name+" is replaced", func() error {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"io"
 	"net"
 	"sync"
@@ -14,6 +15,7 @@ import (
 type relay struct {
 	listener    net.Listener
 	to          string
+	route       func(net.Conn) *relay
 	forth, back gate
 	running     sync.WaitGroup
 
@@ -26,11 +28,17 @@ type relay struct {
 // newRelay makes a way to an address, which lasts as long as the test.
 func newRelay(tb testing.TB, to string) *relay {
 	tb.Helper()
+	return newRouter(tb, to, func(net.Conn) *relay { return nil })
+}
+
+// newRouter makes a relay that leaves a connection to another one, if route returns one.
+func newRouter(tb testing.TB, to string, route func(net.Conn) *relay) *relay {
+	tb.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)
 	}
-	r := &relay{listener: l, to: to, conns: map[net.Conn]bool{}}
+	r := &relay{listener: l, to: to, route: route, conns: map[net.Conn]bool{}}
 	r.running.Go(r.accept)
 	tb.Cleanup(r.end)
 	return r
@@ -44,7 +52,7 @@ func (r *relay) accept() {
 		if err != nil {
 			return
 		}
-		r.running.Go(func() { r.carry(near) })
+		r.running.Go(func() { cmp.Or(r.route(near), r).carry(near) })
 	}
 }
 
@@ -87,6 +95,12 @@ func (r *relay) forget(conn net.Conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.conns, conn)
+}
+
+func (r *relay) inUse() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.conns) > 0
 }
 
 // sever closes all connections, and those to come until mend.

@@ -18,10 +18,10 @@ import (
 )
 
 // buildCommand makes the real command, with the detector if the test has it.
-func buildCommand(t testing.TB) string {
+func buildCommand(t testing.TB, flags ...string) string {
 	t.Helper()
 	bin := filepath.Join(t.TempDir(), "raftlock")
-	args := []string{"build", "-o", bin}
+	args := append([]string{"build", "-o", bin}, flags...)
 	if testsize.Race {
 		args = append(args, "-race")
 	}
@@ -36,9 +36,11 @@ type server struct {
 	tb   testing.TB
 	name string
 	args []string
+	env  []string
 	bin  string
 	dir  string
 	log  scanned
+	last tail // of all its processes
 
 	mu      sync.Mutex
 	cmd     *exec.Cmd
@@ -55,9 +57,10 @@ type server struct {
 // start runs the member.
 func (s *server) start() error {
 	cmd := exec.Command(s.bin, s.args...)
+	cmd.Env = append(os.Environ(), s.env...)
 	cmd.SysProcAttr, cmd.WaitDelay = dieWithParent(), patience
 	var tail tail
-	cmd.Stderr = io.MultiWriter(&s.log, &tail)
+	cmd.Stderr = io.MultiWriter(&s.log, &s.last, &tail)
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
@@ -74,13 +76,19 @@ type soak struct {
 // callers in the leader's process and in this one.
 func newSoak(t *testing.T, length time.Duration) *soak {
 	f := newFleet(t, "n1", "n2", "n3")
-	f.ports = map[string]string{}
-	f.choose(f.names(), f.ports)
+	clusterSecret := ""
+	if *fixedFlag {
+		f.ports = map[string]string{}
+		f.choose(f.names(), f.ports)
+	} else {
+		f.ports, clusterSecret = f.addrs, secret.New()
+	}
 	log := int(soakLog * min(1, length.Seconds()/fullSoak.Seconds()))
 	f.snapshots = raftlock.Snapshots{MinLogBytes: log, KeepLogBytes: log}
 	for _, name := range f.names() {
 		cfg := f.config(name)
 		cfg.Tick = 0 // the default: so much load is no time for quick elections
+		cfg.Secret = clusterSecret
 		f.run(cfg)
 	}
 	for _, name := range f.names() {
@@ -88,9 +96,17 @@ func newSoak(t *testing.T, length time.Duration) *soak {
 	}
 	s := &soak{t: t, f: f, length: length, leader: f.leader(), snapshots: map[string]int{}, newest: map[string]uint64{}}
 	f.at(s.leader).must(request{Op: "work", Client: "local", Callers: soakCallers})
+	connect := func() (client.Client, error) {
+		return dialWithSecret(clusterSecret, client.Config{Endpoints: f.endpoints()})
+	}
 	for i := range soakPrograms {
-		w := newCrew(dial(t, f.endpoints()), fmt.Sprint("remote-", i), soakCallers/soakPrograms)
-		w.callers.Go(func() { w.visitors(f.endpoints(), 10*time.Millisecond) })
+		locks, err := connect()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = locks.Close() })
+		w := newCrew(locks, fmt.Sprint("remote-", i), soakCallers/soakPrograms)
+		w.callers.Go(func() { w.visitors(connect, 10*time.Millisecond) })
 		s.remote = append(s.remote, w)
 		t.Cleanup(w.end) // once more, if the test ends early
 	}
@@ -102,7 +118,8 @@ func newSoak(t *testing.T, length time.Duration) *soak {
 func (s *soak) run() {
 	ticker := time.NewTicker(min(s.length/10, 5*time.Second))
 	defer ticker.Stop()
-	for time.Since(s.begun) < s.length && !s.t.Failed() {
+	const fewestSamples = 5 // on a busy machine, one can take as long as a brief run
+	for n := 0; (time.Since(s.begun) < s.length || n < fewestSamples) && !s.t.Failed(); n++ {
 		<-ticker.C
 		s.measure()
 		s.f.log.forget("") // of so much, nobody reads the rest

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/history"
@@ -39,7 +40,7 @@ func TestTorture(t *testing.T) {
 		t.Skip("runs with -e2e.torture: make torture")
 	}
 	long := *tortureFlag / 3 // the last third is TestKillAll's
-	bin, traced := buildCommand(t), findTracer(t)
+	bin, traced := buildTortureCommand(t), findTracer(t)
 	missing := map[string]bool{} // the kinds of fault that must still happen
 	for _, f := range faults() {
 		if *tortureFlag >= time.Minute && (traced != "" || !f.traces) {
@@ -48,7 +49,11 @@ func TestTorture(t *testing.T) {
 	}
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			a := newArena(t, bin, traced, size)
+			l := layout{instances: size, voters: size, fixed: *fixedFlag}
+			if size == 3 && !l.fixed {
+				l.instances++ // a spare, as in the manifests
+			}
+			a := newArena(t, bin, traced, l)
 			// The last cluster goes on until every kind has happened, however slow the machine is.
 			for end := time.Now().Add(long); !t.Failed() && (time.Now().Before(end) || size == 5 && len(missing) > 0); a.rounds++ {
 				a.round()
@@ -59,9 +64,17 @@ func TestTorture(t *testing.T) {
 	}
 }
 
+// layout is the shape of a cluster.
+type layout struct {
+	instances, voters int
+	fixed             bool // fixed members without TLS, instead of Join with a secret
+}
+
 // arena is a cluster of processes, the programs that use it, and who torments
 // them. Its methods must be called from the test's own goroutine.
 type arena struct {
+	layout
+	secret string // empty for fixed members
 	t      *testing.T
 	d      *rand.Rand
 	bin    string
@@ -83,12 +96,16 @@ type arena struct {
 	claimed map[string]bool // members and faults of this round
 }
 
-func newArena(t *testing.T, bin, tracer string, size int) *arena {
+func newArena(t *testing.T, bin, tracer string, l layout) *arena {
 	a := &arena{
-		t: t, d: dice(t), bin: bin, tracer: tracer, base: bootNow(), dir: t.TempDir(),
+		layout: l, t: t, d: dice(t), bin: bin, tracer: tracer, base: bootNow(), dir: t.TempDir(),
 		listen: map[string]string{}, peers: map[string]map[string]*relay{}, clients: map[string]*relay{}, struck: map[string]int{},
 	}
-	a.connect(size)
+	if a.fixed {
+		a.connectFixed()
+	} else {
+		a.connectJoin()
+	}
 	t.Cleanup(a.keep) // when those who write have ended: they are killed by what comes below
 	t.Cleanup(func() {
 		for _, s := range a.servers {
@@ -100,11 +117,14 @@ func newArena(t *testing.T, bin, tracer string, size int) *arena {
 			t.Fatal(err)
 		}
 	}
+	if !a.fixed {
+		a.bootstrap()
+	}
 	a.awaitAll()
 	for range 3 {
 		a.addCustomer(a.d.IntN(4))
 	}
-	locks, err := client.Dial(client.Config{Endpoints: a.endpoints(), RequestTimeout: 3 * time.Second})
+	locks, err := dialWithSecret(a.secret, client.Config{Endpoints: a.endpoints(), RequestTimeout: 3 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,11 +135,11 @@ func newArena(t *testing.T, bin, tracer string, size int) *arena {
 	return a
 }
 
-// connect chooses ports, and puts a relay on every way.
-func (a *arena) connect(size int) {
+// connectFixed chooses ports, and puts a relay on every way.
+func (a *arena) connectFixed() {
 	serving := map[string]string{}
 	var names []string
-	for i := range size {
+	for i := range a.instances {
 		names = append(names, fmt.Sprintf("n%d", i+1))
 	}
 	for _, name := range names {
@@ -168,23 +188,41 @@ func (a *arena) awaitAll() {
 func (a *arena) finish() {
 	a.awaitAll()
 	a.settle()
+	var ending sync.WaitGroup
 	for _, g := range a.customers {
-		g.end()
+		ending.Go(g.end)
 	}
+	ending.Wait()
 	if err := a.probe.finish(); err != nil {
 		a.t.Error(err)
 	}
 	a.awaitEqual()
-	for _, s := range a.servers {
-		if err := s.close(); err != nil {
-			a.t.Errorf("%s ends at SIGTERM with %v", s.name, err)
-		}
-		if alarms := s.log.alarms(); alarms != "" {
-			a.t.Errorf("log of %s:\n%s", s.name, alarms)
-		}
-	}
+	a.closeServers()
 	a.compare()
 	a.judge()
+}
+
+// closeServers ends fixed members in turn. Instances with Join end together, and cut off from each
+// other: a voter that hands over its vote erases the table that compare needs.
+func (a *arena) closeServers() {
+	if !a.fixed {
+		a.severPeers()
+	}
+	var closing sync.WaitGroup
+	for _, s := range a.servers {
+		closing.Go(func() {
+			if err := s.close(); err != nil {
+				a.t.Errorf("%s ends at SIGTERM with %v", s.name, err)
+			}
+			if alarms := s.log.alarms(); alarms != "" {
+				a.t.Errorf("log of %s:\n%s", s.name, alarms)
+			}
+		})
+		if a.fixed {
+			closing.Wait()
+		}
+	}
+	closing.Wait()
 }
 
 // round has one fault happen, or some at once, ends them, and waits until the
@@ -196,7 +234,7 @@ func (a *arena) round() {
 	for n := 1 + a.d.IntN(3); len(undo)+len(last) < n; {
 		f := a.draw(most)
 		if f.disk {
-			most = (len(a.servers) - 1) / 2
+			most = (a.voters - 1) / 2
 		}
 		if end := f.strike(a); f.last {
 			last = append(last, end)
@@ -207,6 +245,9 @@ func (a *arena) round() {
 		pass(400*time.Millisecond, a.d)
 	}
 	pass(1500*time.Millisecond, a.d)
+	if !a.fixed {
+		pass(time.Second, a.d) // it has the default election timeout, which is longer
+	}
 	a.d.Shuffle(len(undo), func(i, j int) { undo[i], undo[j] = undo[j], undo[i] })
 	for _, end := range append(undo, last...) {
 		end()
@@ -247,7 +288,7 @@ func (a *arena) fits(f fault, most int) bool {
 	case f.last && a.claimed[f.name]: // two lost disks of three are too many
 		return false
 	case f.disk:
-		most = min(most, (len(a.servers)-1)/2)
+		most = min(most, (a.voters-1)/2)
 	}
 	return suffer+f.members <= most
 }
@@ -283,13 +324,15 @@ func (a *arena) settle() {
 // nothing: how often it tries is chance.
 func (a *arena) eventually(what string, attempt func() error) {
 	a.t.Helper()
-	for until := time.Now().Add(recovery); ; <-time.After(50 * time.Millisecond) {
+	pause := 25 * time.Millisecond
+	for until := time.Now().Add(recovery); ; <-time.After(pause) {
+		pause = min(2*pause, 500*time.Millisecond) // an attempt may cost a process, and a handshake with each instance
 		err := attempt()
 		if err == nil {
 			return
 		}
 		if time.Now().After(until) {
-			a.t.Fatalf("round %d: not within %v: %s: %v\n%s", a.rounds, recovery, what, err, a.status())
+			a.t.Fatalf("round %d %q: not within %v: %s: %v\n%s", a.rounds, slices.Sorted(maps.Keys(a.claimed)), recovery, what, err, a.status())
 		}
 	}
 }
@@ -297,7 +340,7 @@ func (a *arena) eventually(what string, attempt func() error) {
 // raftlock runs the command.
 func (a *arena) raftlock(args ...string) (stdout []byte, err error) {
 	cmd := exec.Command(a.bin, args...)
-	cmd.Env = append(os.Environ(), "RAFTLOCK_ENDPOINTS="+strings.Join(a.endpoints(), ","))
+	cmd.Env = append(os.Environ(), "RAFTLOCK_ENDPOINTS="+strings.Join(a.endpoints(), ","), "RAFTLOCK_SECRET="+a.secret)
 	var errOut bytes.Buffer
 	cmd.Stderr, cmd.SysProcAttr = &errOut, dieWithParent()
 	stdout, err = cmd.Output()
@@ -312,23 +355,57 @@ func (a *arena) status() string {
 	return fmt.Sprintf("%s%v", out, err)
 }
 
+// memberView is a row of `raftlock status --json`.
+type memberView struct {
+	Role string `json:"role"`
+	progress
+}
+
+type progress struct {
+	Serving bool   `json:"serving"`
+	Applied uint64 `json:"applied_index"`
+	Locks   int    `json:"locks"`
+	Waiters int    `json:"waiters"`
+	Leader  string `json:"leader"`
+}
+
+func (v memberView) isSpare() bool { return v.Role == "Client" }
+
+// awaitVoters waits until all instances serve, and the cluster has all its voters. It asks each
+// instance: `status --cluster` gives them only a second, which is too little on a busy machine.
+func (a *arena) awaitVoters() {
+	a.t.Helper()
+	a.eventually("all voters serve", func() error {
+		var views []memberView
+		out, err := a.raftlock("status", "--json", "--timeout", "10s")
+		if err == nil {
+			err = json.Unmarshal(out, &views)
+		}
+		serving := map[string]int{}
+		for _, v := range views {
+			if v.Serving {
+				serving[v.Role]++
+			}
+		}
+		if err == nil && (serving["Leader"] != 1 || serving["Follower"] != a.voters-1 || serving["Client"] != a.instances-a.voters) {
+			err = fmt.Errorf("these serve: %v", serving)
+		}
+		return err
+	})
+}
+
 // awaitEqual waits until all members serve and have come equally far.
 func (a *arena) awaitEqual() {
 	a.t.Helper()
-	type view struct {
-		Serving bool   `json:"serving"`
-		Applied uint64 `json:"applied_index"`
-		Locks   int    `json:"locks"`
-		Waiters int    `json:"waiters"`
-		Leader  string `json:"leader"`
-	}
 	a.eventually("all members serve and have come equally far", func() error {
-		var views []view
+		var views []memberView
 		out, err := a.raftlock("status", "--json", "--timeout", "5s")
 		if err == nil {
 			err = json.Unmarshal(out, &views)
 		}
-		if err == nil && (len(views) != len(a.servers) || len(slices.Compact(views)) != 1 || !views[0].Serving) {
+		views = slices.DeleteFunc(views, memberView.isSpare)
+		differs := func(v memberView) bool { return v.progress != views[0].progress }
+		if err == nil && (len(views) != a.voters || slices.ContainsFunc(views, differs) || !views[0].Serving) {
 			err = errors.New("they have not")
 		}
 		return err
@@ -355,7 +432,7 @@ func (a *arena) compare() {
 		all.Wait()
 	}()
 	for _, s := range a.servers {
-		m, err := embed.Open(embed.Config{Name: s.name, DataDir: s.dir, InitialCluster: a.listen})
+		m, err := embed.Open(a.embedConfig(s))
 		if err != nil {
 			a.t.Fatal(err)
 		}
@@ -363,9 +440,18 @@ func (a *arena) compare() {
 	}
 	a.eventually("all members have applied the same entry", func() error {
 		indices, hashes := map[uint64]bool{}, map[uint64]bool{}
+		var nodes []*raftlock.Node
 		for _, m := range members {
+			if node := m.Node(); node != nil {
+				nodes = append(nodes, node)
+			}
+		}
+		if len(nodes) != a.voters {
+			return fmt.Errorf("%d instances are members", len(nodes))
+		}
+		for _, node := range nodes {
 			ctx, cancel := context.WithTimeout(context.Background(), recovery)
-			index, hash, err := m.Node().StateHash(ctx)
+			index, hash, err := node.StateHash(ctx)
 			cancel()
 			if err != nil {
 				return err
@@ -380,6 +466,17 @@ func (a *arena) compare() {
 		}
 		return nil
 	})
+}
+
+// embedConfig opens the directory of a server in this process.
+func (a *arena) embedConfig(s *server) embed.Config {
+	if a.fixed {
+		return embed.Config{Name: s.name, DataDir: s.dir, InitialCluster: a.listen}
+	}
+	return embed.Config{
+		Name: s.name, DataDir: s.dir, Join: a.endpoints(), Secret: a.secret, Voters: a.voters,
+		ListenPeer: a.listen[s.name], AdvertisePeer: a.clients[s.name].addr(), LeaveTimeout: time.Millisecond,
+	}
 }
 
 // judge has the real command check what all programs saw.
@@ -423,6 +520,9 @@ func (a *arena) keep() {
 	name := filepath.Join(a.t.ArtifactDir(), "history.jsonl")
 	_, err := a.join(name)
 	a.t.Logf("its history: %s (%v)", name, err)
+	for _, s := range a.servers {
+		a.t.Logf("the log of %s ends with:\n%s", s.name, &s.last)
+	}
 }
 
 // report counts, and holds that something has happened.
@@ -452,7 +552,7 @@ func (a *arena) report(h *history.History) {
 	if a.tracer == "" {
 		without = "; without strace, so that no disk was slow, hung or gave errors"
 	}
-	a.t.Logf("%d members, %d customers in %d processes, %d rounds: %s; %d members ended by their disks%s", len(a.servers),
+	a.t.Logf("%d instances, %d customers in %d processes, %d rounds: %s; %d members ended by their disks%s", len(a.servers),
 		len(a.customers), a.born, a.rounds, strings.Join(struck, ", "), sick, without)
 	a.t.Logf("%d operations, of which %d are looks and %d grants (%d beside other holders): %v", len(h.Ops), len(h.Ops)-sum(outcomes), grants, shared, outcomes)
 	if shared == 0 && grants >= 500 {
@@ -490,7 +590,7 @@ func (a *arena) addCustomer(retries int) {
 	a.born++
 	name := fmt.Sprint("c", a.born)
 	cfg, err := json.Marshal(customerConfig{
-		Name: name, Endpoints: a.endpoints(), Journal: filepath.Join(a.dir, name+".journal"), Base: a.base, Seed: a.d.Uint64(), Retries: retries,
+		Name: name, Endpoints: a.endpoints(), Secret: a.secret, Journal: filepath.Join(a.dir, name+".journal"), Base: a.base, Seed: a.d.Uint64(), Retries: retries,
 	})
 	if err != nil {
 		a.t.Fatal(err)

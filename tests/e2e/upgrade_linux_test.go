@@ -18,8 +18,8 @@ func oldArena(t *testing.T) (a *arena, current string) {
 	if *oldFlag == "" {
 		t.Skip("needs the command of an older build: -e2e.old=PATH")
 	}
-	current = buildCommand(t)
-	a = newArena(t, *oldFlag, "", 3)
+	current = buildTortureCommand(t)
+	a = newArena(t, *oldFlag, "", layout{instances: 3, voters: 3, fixed: true})
 	a.bin = current
 	return a, current
 }

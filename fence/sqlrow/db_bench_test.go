@@ -15,6 +15,7 @@ func BenchmarkDB(b *testing.B) {
 	ctx, token := b.Context(), realToken
 	compare := func(name string, round func(inTx txFunc)) {
 		b.Run(name, func(b *testing.B) {
+			round(s.Tx) // opens the connections that both sides use
 			var took [2]time.Duration
 			for b.Loop() {
 				for i, inTx := range []txFunc{s.Tx, unfenced(s.pool)} {

@@ -87,7 +87,8 @@ func (d *DB) And(names ...string) *DB {
 // token waits for the open transactions of earlier holders; see [WithIdleTimeout].
 //
 // fn must not end the transaction, because later statements would not be fenced. In MySQL, a
-// deadlock or a statement such as ALTER TABLE ends it, so return the errors of your statements.
+// deadlock or a statement such as ALTER TABLE ends it, and in SQLite a cancelled write does.
+// So return the errors of your statements.
 //
 // A name has 1 to 256 bytes of UTF-8, without NUL. Names are compared byte by byte.
 func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.Tx) error) error {

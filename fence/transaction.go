@@ -13,7 +13,8 @@ type transaction struct {
 	*sql.Tx
 	conn    *sql.Conn
 	begun   time.Time
-	abort   context.CancelFunc // has database/sql roll back
+	ctx     context.Context    // database/sql rolls back when it ends
+	abort   context.CancelFunc // ends ctx
 	restore func()             // undoes a change to the session; may be nil
 }
 
@@ -23,8 +24,8 @@ func (d *DB) begin(ctx context.Context, level sql.IsolationLevel, first func(*sq
 	if err != nil {
 		return nil, err
 	}
-	t := &transaction{conn: conn, begun: time.Now()}
-	ctx, t.abort = context.WithCancel(ctx)
+	ctx, abort := context.WithCancel(ctx)
+	t := &transaction{conn: conn, begun: time.Now(), ctx: ctx, abort: abort}
 	defer func() {
 		if ready == nil {
 			t.close()
@@ -92,6 +93,10 @@ func onDriver(fn func(any) error) work {
 	}
 	return func(t *transaction) (result error) {
 		err := t.conn.Raw(func(driverConn any) error {
+			// After a rollback, fn would run unfenced in autocommit mode. From here on, a rollback waits for Raw.
+			if err := t.ctx.Err(); err != nil {
+				return err
+			}
 			returned := false
 			defer func() {
 				if !returned {
@@ -103,7 +108,7 @@ func onDriver(fn func(any) error) work {
 			return nil
 		})
 		if err != nil {
-			return err
+			return withContext(t.ctx, err)
 		}
 		return result
 	}

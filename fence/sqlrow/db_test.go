@@ -35,6 +35,7 @@ var checks = []struct {
 	{"frozen holder", checkFrozenHolder, false},
 	{"session", checkSession, false},
 	{"raw", checkRaw, false},
+	{"raw after rollback", checkRawAfterRollback, false},
 	{"job", checkJob, false},
 	{"names", checkNames, false},
 	{"wrong setup", checkWrongSetup, false},
@@ -362,6 +363,19 @@ func checkRaw(t *testing.T, s *shop) {
 		must(t, err)
 	}
 	s.wantRows("orders", 1)
+}
+
+// checkRawAfterRollback ends the context after the last of DB's own statements. Unlike a
+// sql.Tx, the driver's connection still accepts statements after the rollback.
+func checkRawAfterRollback(t *testing.T, s *shop) {
+	must(t, s.Tx(s.ctx, "a", 1, nothing))
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	pool := sql.OpenDB(&faulty{inner: s.pool.Driver(), source: s.source, afterInsert: cancel})
+	defer pool.Close()
+	_, err := fence.NewDB(pool, s.dialect).RawOnce(ctx, "a", 1, monday, func(any) error { return s.never(nil) })
+	wantErr(t, err, context.Canceled)
+	s.wantOnce("a", 1, monday, true)
 }
 
 func checkNames(t *testing.T, s *shop) {

@@ -146,6 +146,7 @@ func (in *instance) lock(http.ResponseWriter, *http.Request) {
 }
 
 func (in *instance) compute(http.ResponseWriter, *http.Request) {
+	time.Sleep(in.Shape.Query)
 	for i := range in.Shape.Phases {
 		if i > 0 {
 			time.Sleep(2 * time.Millisecond)

@@ -25,6 +25,7 @@ type shape struct {
 	Requests int           // concurrent, at each busy instance; 200 by default
 	Work     time.Duration // in each request; 5 ms by default
 	Phases   int           // parts of that work, with 2 ms of I/O between them
+	Query    time.Duration // of I/O before that work
 	Workers  int           // goroutines that compute all the time, without pace
 	// Paces names the shape that this one repeats with pace.Handler.
 	Paces string
@@ -45,6 +46,7 @@ func shapes() []shape {
 		{Name: "all"},
 		{Name: "2000", Requests: 2000, Phases: 4},
 		{Name: "long", Requests: 50, Work: 100 * time.Millisecond},
+		{Name: "query", Query: 50 * time.Millisecond},
 		{Name: "2-workers", Workers: 2},
 		{Name: "32-workers", Requests: 20, Workers: 32},
 	} {

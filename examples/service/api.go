@@ -47,6 +47,9 @@ func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 // writeBill stands for your work. It must stop when ctx ends: the lock may be lost. Send the
 // token with each read and write, and let the database refuse smaller ones (see package fence).
 func writeBill(ctx context.Context, customer string, token int64) error {
+	if err := pace.Wait(ctx); err != nil { // many requests can get their locks at once
+		return err
+	}
 	slog.Info("billing begins", "customer", customer, "token", token)
 	defer slog.Info("billing ends", "customer", customer)
 	select {

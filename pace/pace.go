@@ -18,14 +18,14 @@
 //
 // # Limits
 //
-// Only computation that directly follows a wait is paced. If a request first waits for I/O and then
-// does most of its computation, call Wait again in between.
+// Only computation that directly follows a wait is paced. If a request first waits for I/O or a lock,
+// and then does most of its computation, call Wait again in between.
 //
 // Goroutines that compute without calling Wait keep the run queue long, whatever this package does.
 // It notices that within a second or two, and then lets all work pass for up to a minute, so that
 // they cannot starve it. Pieces of work that compute for 100 ms or more can have the same effect.
-// Call Wait in such loops too, every few milliseconds. Do not call it while you hold a mutex or a
-// lock that others wait for.
+// Call Wait in such loops too, every few milliseconds. Avoid it under a mutex or a lock that many
+// requests share, because each of them would then wait for the whole backlog.
 package pace
 
 import (
@@ -36,7 +36,7 @@ import (
 )
 
 // process is shared by all callers, as the run queue is.
-var process = &pacer{yield: runtime.Gosched}
+var process = &pacer{yield: runtime.Gosched, isEmpty: isRunQueueEmpty}
 
 // Wait blocks until the process has CPU time for a new piece of work. It returns ctx.Err() if ctx
 // ends first or has already ended, and otherwise nil.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -57,6 +59,21 @@ func TestNothingWaitsInVirtualTime(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestRunnableGoroutineIsSeen(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var stop atomic.Bool
+	go func() {
+		for !stop.Load() {
+		}
+	}()
+	if isRunQueueEmpty() {
+		t.Error("the run queue seems empty")
+	}
+	for stop.Store(true); !isRunQueueEmpty(); {
+		runtime.Gosched()
+	}
 }
 
 func BenchmarkIdleWait(b *testing.B) {

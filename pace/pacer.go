@@ -15,7 +15,7 @@ const (
 	tolerance = 100 * time.Millisecond
 	// Waiting work is started in time slices of minSlice to maxSlice.
 	minSlice, maxSlice = 4 * time.Millisecond, 50 * time.Millisecond
-	// A yield that returns within idleYield has found the run queue empty.
+	// A yield that returns within idleYield has found no work for its processor.
 	idleYield = 200 * time.Microsecond
 	// A run queue that does not shrink from one drainWindow to the next is filled by unpaced goroutines.
 	drainWindow = 500 * time.Millisecond
@@ -28,7 +28,8 @@ const (
 // unless the probe is overdue. The probe then serves the backlog in cycles: it starts work for a
 // time slice, and lets the run queue drain. It ends when nobody waits.
 type pacer struct {
-	yield func()
+	yield   func()
+	isEmpty func() bool
 
 	mu          sync.Mutex
 	waiters     list.List // of chan time.Time, which gets the end of the slice
@@ -131,15 +132,13 @@ func (p *pacer) drain() time.Duration {
 	return time.Since(begun)
 }
 
-// measure returns the mean length of the run queue over a drainWindow, or 0 as soon as a processor has
-// nothing to do. One quick yield does not show that: all processors may have just been preempted.
+// measure returns the mean length of the run queue over a drainWindow, or 0 as soon as it is empty.
 func (p *pacer) measure() time.Duration {
 	begun := time.Now()
-	for yields, quick, needed := 1, 0, processors()+1; quick < needed; yields++ {
+	for yields := 1; !p.isEmpty(); yields++ {
 		before := time.Now()
-		p.yield()
-		if quick++; time.Since(before) > idleYield {
-			quick = 0
+		if p.yield(); time.Since(before) < idleYield && !p.isEmpty() {
+			<-time.After(idleYield / 4) // this processor takes work from another only if it has none
 		}
 		if passed := time.Since(begun); passed >= drainWindow {
 			return passed / time.Duration(yields)
@@ -157,8 +156,8 @@ func (p *pacer) bypass(held time.Duration) {
 	}
 }
 
-func processors() int {
-	sample := []metrics.Sample{{Name: "/sched/gomaxprocs:threads"}}
+func isRunQueueEmpty() bool {
+	sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	metrics.Read(sample)
-	return int(sample[0].Value.Uint64())
+	return sample[0].Value.Kind() != metrics.KindUint64 || sample[0].Value.Uint64() == 0
 }

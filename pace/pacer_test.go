@@ -19,7 +19,7 @@ type host struct {
 
 func newHost() *host {
 	h := &host{cpu: make(chan struct{}, 1)}
-	h.pacer = &pacer{yield: func() { h.compute(time.Microsecond) }}
+	h.pacer = &pacer{yield: func() { h.compute(time.Microsecond) }, isEmpty: func() bool { return len(h.cpu) == 0 }}
 	return h
 }
 
@@ -132,7 +132,7 @@ func TestLightTrafficHardlyWaitsBesideUnpacedWork(t *testing.T) {
 func TestQueueThatNeverDrainsIsBypassedForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const held = 2 * drainWindow
-		h := &host{pacer: &pacer{yield: func() { time.Sleep(20 * time.Millisecond) }, probing: true}}
+		h := &host{pacer: &pacer{yield: func() { time.Sleep(20 * time.Millisecond) }, isEmpty: func() bool { return false }, probing: true}}
 		for range 2 {
 			go h.drain()
 			first := h.timeWait(t)
@@ -148,7 +148,7 @@ func TestQueueThatNeverDrainsIsBypassedForAWhile(t *testing.T) {
 func TestQueueThatShrinksIsDrainedToItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := 4 * time.Second
-		p := &pacer{yield: func() { queue /= 2; time.Sleep(queue) }}
+		p := &pacer{yield: func() { queue /= 2; time.Sleep(queue) }, isEmpty: func() bool { return queue < idleYield }}
 		if held := p.drain(); queue > idleYield || !p.bypassUntil.IsZero() {
 			t.Errorf("it gave up after %v, with a run queue of %v", held, queue)
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 // verifyLimit bounds the call of verify, which Close does not interrupt.
@@ -21,7 +22,7 @@ func (s *Set) verify(ctx context.Context, u *use) error {
 		return nil
 	}
 	asked := s.clock.Now()
-	call, cancel := s.clock.WithTimeout(ctx, verifyLimit)
+	call, cancel := s.clock.WithTimeout(ctx, runqueue.Stretch(verifyLimit))
 	defer cancel()
 	panicked := true
 	defer func() {

@@ -118,6 +118,8 @@ func (a *acquisition) setbackOf(ctx context.Context, err error, asked time.Time)
 	switch {
 	case endOfWait(ctx.Err(), err) == waitCancelled:
 		return refused
+	case a.pending.lapsed:
+		return leftQueue
 	case unserved && a.patient:
 		return outage
 	case missedGrant(err), endedEarly:
@@ -145,6 +147,7 @@ func (a *acquisition) goesOn(ctx context.Context, err error, asked time.Time) bo
 	if why != refused && (spent || wasCancelled(err) || k.IsOver()) {
 		k.giveUp(ctx)
 		a.pending = newPending(k.client, &a.req, true)
+		a.pending.endless = k.endless || k.lapsed // each lapse would cost its position
 	}
 	if why == outage {
 		a.warn(ctx, k, err)

@@ -25,6 +25,8 @@ type pendingAcquire struct {
 	keep     bool    // the grant renews by itself
 	unsure   bool    // the answers say that the request may have a wait or a grant
 	repeated bool    // by giveUp
+	lapsed   bool    // callWhileNeeded has ended a call that must not be repeated
+	endless  bool    // its wait does not lapse
 	won      *holder // nil unless an answer had a grant; it may have been given up
 }
 
@@ -90,7 +92,7 @@ func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holde
 // callWhileNeeded implements callctx.Options.NeededUntil. A wait cannot be extended, so the call gets
 // the deadline instead. The member takes its end for a lost connection, and keeps the position for the repeat.
 func (k *pendingAcquire) callWhileNeeded(ctx context.Context, limit waitLimit) (*AcquireResult, error) {
-	for needed := callctx.OptionsOf(ctx).NeededUntil; needed != nil && k.req.Wait && limit == byCluster; {
+	for needed := callctx.OptionsOf(ctx).NeededUntil; needed != nil && k.req.Wait && limit == byCluster && !k.endless; {
 		until := needed()
 		if until.IsZero() {
 			break
@@ -100,6 +102,9 @@ func (k *pendingAcquire) callWhileNeeded(ctx context.Context, limit waitLimit) (
 		res, err := k.call(call, limit)
 		lapsed := err != nil && call.Err() != nil && ctx.Err() == nil
 		if cancel(); !lapsed {
+			return res, err
+		}
+		if k.lapsed = !k.IsAdopted(); k.lapsed { // its client may withdraw the call, and with it the grant of a repeat
 			return res, err
 		}
 		k.unsure = k.unsure || errors.Is(err, ErrOutcomeUnknown)

@@ -12,7 +12,7 @@
 // With Keep, a lock stays with its process until another one asks for it.
 //
 // Callers are served first in, first out. That changes only when deadlines have interrupted the work
-// of two callers in a row that had to wait. A caller of Do with about as little time left can then
+// of two callers in a row that had to wait. A caller of Do with less than twice their time left can then
 // be passed, at most 16 times, until the backlog is gone. Slow work, a long queue, or a single
 // timeout do not change the order.
 //

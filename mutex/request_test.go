@@ -88,6 +88,43 @@ func TestRequestOfAFrozenProcessEndsWithItsCallers(t *testing.T) {
 	})
 }
 
+// foreign hides the values of a context, as another implementation would ignore them.
+type foreign struct {
+	client.RaftLockClient
+	requests chan string
+}
+
+func (f foreign) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	f.requests <- req.RequestID
+	bare, cancel := context.WithCancel(context.Background())
+	defer context.AfterFunc(ctx, cancel)()
+	return f.RaftLockClient.Acquire(bare, req)
+}
+
+// The withdrawal of the first call could end the grant of a repeat.
+func TestCallThatItsClientWithdrawsIsNotRepeated(t *testing.T) {
+	bubble(t, func(l lab) {
+		locks := foreign{l.Client(), make(chan string, 100)}
+		set, release := mutex.New(locks), l.holdElsewhere("a")
+		for i := range 4 {
+			start(func() error { return set.Do(l.within(time.Duration(i+1)*time.Second), "a", nothing) })
+			time.Sleep(time.Second / 2)
+		}
+		last := start(func() error { return set.Do(l.within(time.Minute), "a", nothing) })
+		time.Sleep(10 * time.Second)
+		release()
+		if l.must(<-last); len(locks.requests) != 2 {
+			l.Fatalf("%d acquires", len(locks.requests))
+		}
+		if first, second := <-locks.requests, <-locks.requests; first == second {
+			l.Error("the RequestID was used again")
+		}
+	})
+}
+
 func TestLastCallerWithdrawsTheRequest(t *testing.T) {
 	eachKind(t, func(l lab, p process) {
 		defer l.holdElsewhere("a")()

@@ -114,6 +114,13 @@ func (s sender) withdraw(hadAsker bool) {
 	}
 }
 
+// IsAdopted reports whether a client has left the withdrawal of the RequestID to the request.
+func (r *Request) IsAdopted() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.isOver() && slices.ContainsFunc(r.senders, func(s sender) bool { return s.key.Request == r.ID })
+}
+
 // IsOver reports whether the request has ended, or a Close withdraws it.
 func (r *Request) IsOver() bool {
 	r.mu.Lock()

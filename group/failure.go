@@ -19,6 +19,8 @@ type failure struct {
 	count int
 	spent time.Duration // in those attempts
 	brief time.Duration // the same since the last one that ran for giveUpAfter
+	// timeouts counts the long attempts in a row that took just as long as the one before.
+	timeouts int
 
 	ran   time.Duration // the last attempt
 	last  time.Time     // its end
@@ -30,6 +32,9 @@ type failure struct {
 
 // add takes in an attempt. A long one starts a new row, unless it repeats the last one: work can always fail late.
 func (f *failure) add(ran time.Duration, now time.Time) {
+	if f.timeouts++; ran < giveUpAfter || (ran-f.ran).Abs() > ran/50 {
+		f.timeouts = 0
+	}
 	switch {
 	case ran < giveUpAfter:
 		f.spent, f.brief = f.spent+ran, f.brief+ran
@@ -56,7 +61,7 @@ func (f failure) isCurrent(now time.Time) bool {
 
 // persists reports whether the failures are more than occasional errors.
 func (f failure) persists(allWorkFails bool) bool {
-	return f.count >= giveUpCount || f.brief >= giveUpAloneAfter || allWorkFails && f.spent >= giveUpAfter
+	return f.count >= giveUpCount || f.timeouts >= 2 || f.brief >= giveUpAloneAfter || allWorkFails && f.spent >= giveUpAfter
 }
 
 func (f failure) backoff() time.Duration {

@@ -95,8 +95,9 @@ func (h *health) assess(items []string, others []grouprecord.Health, now time.Ti
 	default:
 		h.level = grouprecord.Degraded
 	}
+	nearlyAll := failing > 1 && 10*failing >= 9*len(items)
 	alike := len(filter(others, func(other grouprecord.Health) bool { // a few bad items elsewhere do not excuse a broken instance
-		return other != grouprecord.Healthy && (other != grouprecord.Degraded || h.level != grouprecord.Down)
+		return other != grouprecord.Healthy && (other != grouprecord.Degraded || !nearlyAll)
 	}))
 	if failing > 0 && alike > 0 && 2*(alike+1) > len(others)+1 {
 		h.shared = now

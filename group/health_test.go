@@ -38,6 +38,34 @@ func TestItemsLeaveABrokenInstanceUntilItWorks(t *testing.T) {
 	})
 }
 
+func TestWhichFailuresMoveAnItem(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		items, failing int
+		attempts       []time.Duration
+		others         grouprecord.Health
+		moves          bool
+	}{
+		"one reset of all connections":    {4, 4, []time.Duration{90 * s, 0}, grouprecord.Healthy, false},
+		"occasional errors of one item":   {1, 1, []time.Duration{127 * s, 140 * s, 120 * s}, grouprecord.Healthy, false},
+		"a long timeout of the only item": {1, 1, []time.Duration{127 * s, 127 * s, 127 * s}, grouprecord.Healthy, true},
+		"nearly all, beside a few errors": {20, 19, make([]time.Duration, giveUpCount), grouprecord.Degraded, true},
+		"nearly all, as everywhere":       {20, 19, make([]time.Duration, giveUpCount), grouprecord.Failing, false},
+	} {
+		h, now, items := health{failures: map[string]failure{}}, time.Now(), sixty[:c.items]
+		for _, ran := range c.attempts {
+			now = now.Add(ran)
+			for _, item := range items[:c.failing] {
+				h.failed(item, outcome{ran: ran}, now)
+			}
+			h.assess(items, []grouprecord.Health{c.others, c.others}, now)
+		}
+		if given := h.giveUpDue(items, now.Add(hearOthers)); len(given) > 0 != c.moves {
+			t.Errorf("%s: it gives up %v", name, given)
+		}
+	}
+}
+
 func TestItemThatFailsSlowlyAtOneInstanceMovesAlone(t *testing.T) {
 	eachPlacement(t, func(f *fixture, placement Option) {
 		f.spread(f.Client(), "a", sixty[:6], placement)

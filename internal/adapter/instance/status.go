@@ -34,7 +34,10 @@ func (in *Instance) problem(k *knowledge) string {
 		if detail == "" {
 			return ""
 		}
-		return " (" + input.Printable(detail, 1000) + ")"
+		if detail = input.Printable(detail, 1000); strings.Contains(detail, context.DeadlineExceeded.Error()) {
+			detail += "; a busy host can cause that, so this instance keeps trying"
+		}
+		return " (" + detail + ")"
 	}
 	unreached := ""
 	if k.unreached != nil {

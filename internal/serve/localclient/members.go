@@ -145,7 +145,7 @@ func (m *Member) ask(member membership.Member) (theirs report) {
 		text, err := m.cfg.AskPeer(ctx, member.Name)
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return report{Problem: fmt.Sprintf("it is silent for more than %v", reportLimit)}
+			return report{Problem: m.describeSilence()}
 		case err != nil:
 			return report{Problem: err.Error()}
 		case json.Unmarshal(text, &theirs) != nil:
@@ -180,4 +180,13 @@ func (s *survey) statuses(self string) (list []*client.MemberStatus) {
 	}
 	slices.SortFunc(list, func(a, b *client.MemberStatus) int { return strings.Compare(a.Name, b.Name) })
 	return list
+}
+
+// describeSilence is for a member whose report is late. A status must come quickly, so it gets no allowance.
+func (m *Member) describeSilence() string {
+	text := fmt.Sprintf("it is silent for more than %v", reportLimit)
+	if m.loop.Allowance() > 0 {
+		text += ", but hosts are busy, so it may only be slow"
+	}
+	return text
 }

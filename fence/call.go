@@ -76,6 +76,8 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		return false, nil
 	case errors.Is(err, ErrStale):
 		return false, err
+	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return false, fmt.Errorf("fence: begin a transaction for %q: %w (an earlier holder's transaction may still be open; see WithIdleTimeout)", c.name, withContext(ctx, err))
 	case err != nil:
 		return false, fmt.Errorf("fence: begin a transaction for %q: %w", c.name, c.explain(ctx, err))
 	}
@@ -158,7 +160,9 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 	if err != nil {
 		return err
 	}
-	if err := tx.Commit(); err != nil {
+	if err := tx.Commit(); errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil {
+		return fmt.Errorf("fence: commit the transaction for %q: %w (the function must not call Commit or Rollback)", c.name, err)
+	} else if err != nil {
 		return fmt.Errorf("fence: commit the transaction for %q: %w", c.name, withContext(ctx, err))
 	}
 	return nil

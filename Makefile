@@ -204,6 +204,11 @@ many-jobs: ## measure 10 000 jobs that are due together, in virtual time and wit
 explore: ## measure how testcluster.Explore finds planted bugs, and run the corrected services with 1000 seeds (40 minutes)
 	RAFTLOCK_MEASURE=1 $(GO) test -v -count=1 -timeout 3h ./testcluster -run '^TestMeasureExplore' -bench '^BenchmarkExplore$$' -benchtime 1x
 
+.PHONY: explore-stores
+explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bug, FIX_SEEDS=300 for each fix; two hours)
+	$(GO) -C $(SQLROW) test -v -count=1 -cpu 1 -timeout 6h -run '^TestExplore' . -servers -explore.runs $(or $(RUNS),20) -explore.seeds $(or $(FIX_SEEDS),300)
+	$(GO) -C $(SQLROW) test -run '^$$' -bench '^BenchmarkExplore$$' -benchtime 1x . -explore.seeds 30
+
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)

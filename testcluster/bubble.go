@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"regexp"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,18 +14,31 @@ import (
 	"time"
 )
 
-// stallCheck is the real time between two looks for a bubble that hangs.
-const stallCheck = 2 * time.Second
+const (
+	// stallCheck is the real time between two looks for a bubble that hangs.
+	stallCheck = 2 * time.Second
+	// Virtual time may stand still for runLooks during Run, and for setupLooks in the test's own
+	// code, which may start a database.
+	runLooks, setupLooks = 15, 90
+)
+
+// pulse shows a bubble's time to the watchdog outside.
+type pulse struct {
+	now     atomic.Int64
+	running atomic.Bool // during Run
+}
+
+func (p *pulse) beat() { p.now.Store(time.Now().UnixNano()) }
 
 // runBubble is synctest.Test with explanations for leaked goroutines, and for a hang.
-func runBubble(t *testing.T, test func(*testing.T)) {
+func runBubble(t *testing.T, pulse *pulse, interval time.Duration, test func(*testing.T)) (passed bool) {
 	var name atomic.Value
 	name.Store("")
 	inside := func() []bubbled { return goroutinesOf(name.Load().(string)) }
 
 	var watchdog sync.WaitGroup
 	done := make(chan struct{})
-	watchdog.Go(func() { watchForStall(t.Name(), inside, done) })
+	watchdog.Go(func() { watchForStall(t.Name(), inside, pulse, interval, done) })
 	defer watchdog.Wait()
 	defer close(done)
 
@@ -40,25 +55,51 @@ func runBubble(t *testing.T, test func(*testing.T)) {
 		name.Store(ownBubble())
 		test(t)
 	})
+	return true
 }
 
-// watchForStall panics if the same goroutines keep virtual time from passing at three looks in
-// a row. Nothing else can end such a test, and the timeout of go test would not say why it hangs.
-func watchForStall(test string, inside func() []bubbled, done <-chan struct{}) {
+// watchForStall panics if virtual time stands still. If the same goroutines wait for a mutex, three looks
+// are enough. Nothing else can end such a test, and the timeout of go test would not say why it hangs.
+func watchForStall(test string, inside func() []bubbled, pulse *pulse, interval time.Duration, done <-chan struct{}) {
 	var last [2]string
-	for {
+	var lastBeat int64
+	for looks := 1; ; looks++ {
 		select {
 		case <-done:
 			return
-		case <-time.After(stallCheck):
+		case <-time.After(interval):
 		}
-		now := stacks(stalledByMutex(inside()))
+		if beat := pulse.now.Load(); beat != lastBeat {
+			lastBeat, looks = beat, 0
+		}
+		all := inside()
+		now := stacks(stalledByMutex(all))
 		if now != "" && last == [2]string{now, now} {
 			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while a goroutine waits for a sync.Mutex. "+
-				"Hold no mutex during Step, a lock call or a sleep: use a channel with one slot there.\n\n%s", test, now))
+				"Hold no mutex during Step, a SQL statement, a lock call or a sleep: use a channel with one slot there. "+
+				"Use a sql.Tx from one goroutine at a time.\n\n%s", test, now))
 		}
 		last = [2]string{last[1], now}
+		if looks >= setupLooks || looks >= runLooks && pulse.running.Load() {
+			all = slices.DeleteFunc(all, func(g bubbled) bool { return strings.Contains(g.state, "(durable)") })
+			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n\n%s", test, causeOfStall(all), stacks(all)))
+		}
 	}
+}
+
+func causeOfStall(awake []bubbled) string {
+	some := func(pattern string) bool {
+		return slices.ContainsFunc(awake, func(g bubbled) bool { return regexp.MustCompile(pattern).MatchString(g.text) })
+	}
+	switch {
+	case some(`testcluster\.\(\*sql`):
+		return "the database does not answer. End the transactions of pools that are not from Process.OpenDB"
+	case some(`\[(IO wait|syscall)`):
+		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.Listener and Process.Dial"
+	case some(`\[runn`):
+		return "a goroutine runs without ever waiting. Let its loop sleep, and end it with its context"
+	}
+	return "a goroutine waits for something outside of the test. Create channels, clients and pools inside the function of Explore"
 }
 
 // stalledByMutex returns the goroutines that wait for a mutex, if all others wait for the bubble.
@@ -92,6 +133,19 @@ func ownBubble() string {
 	return ""
 }
 
+// ownGoroutine returns the number of the caller's goroutine.
+func ownGoroutine() string {
+	text := make([]byte, 32)
+	return strings.Fields(string(text[:runtime.Stack(text, false)]))[1]
+}
+
+// parentGoroutine returns the number of the goroutine that has started the caller's, or "".
+func parentGoroutine() string {
+	_, rest, _ := strings.Cut(string(debug.Stack()), " in goroutine ")
+	number, _, _ := strings.Cut(rest, "\n")
+	return number
+}
+
 // goroutinesOf returns the goroutines of a bubble, except those of package synctest.
 func goroutinesOf(bubble string) (all []bubbled) {
 	var prints []byte
@@ -113,7 +167,20 @@ func goroutinesOf(bubble string) (all []bubbled) {
 func stacks(all []bubbled) string {
 	var texts []string
 	for _, g := range all[:min(len(all), 5)] {
-		texts = append(texts, g.text)
+		texts = append(texts, g.abridged())
 	}
 	return strings.Join(texts, "\n\n")
+}
+
+// abridged keeps the innermost and outermost frames, and the first few of the service.
+func (g bubbled) abridged() string {
+	lines := strings.Split(strings.TrimSpace(g.text), "\n")
+	kept := []string{lines[0]}
+	for i := 1; i+1 < len(lines); i += 2 {
+		file, _, _ := strings.Cut(strings.TrimSpace(lines[i+1]), ".go:")
+		if i == 1 || i+4 >= len(lines) || len(kept) < 10 && inService(runtime.Frame{Function: lines[i], File: file + ".go"}) {
+			kept = append(kept, lines[i], lines[i+1])
+		}
+	}
+	return strings.Join(kept, "\n")
 }

@@ -12,7 +12,7 @@
 // Inside a testing/synctest bubble everything works unchanged and time is
 // virtual: an idle hour costs milliseconds. Give New the bubble's own t.
 //
-// [Explore] chooses the faults for you, and injects them at the calls of your fake store, to find
+// [Explore] chooses the faults for you, and injects them at the calls of your database or fake store, to find
 // locking bugs in your service. [docs/guides/testing.md] shows a bug, its timeline and the fix.
 //
 // # Faults

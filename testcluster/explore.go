@@ -3,12 +3,7 @@ package testcluster
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
-	"runtime/debug"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
@@ -17,16 +12,25 @@ import (
 // with virtual time and a new cluster:
 //
 //	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
-//		db := newFakeStore() // each of its methods begins with Step
-//		s.Run(3, func(ctx context.Context, p *testcluster.Process) error { return serve(ctx, p.Client(), db) })
-//		// check db here
-//	})
+//		source := createDatabase(t) // a SQLite file in t.TempDir()
+//		s.Run(3, func(ctx context.Context, p *testcluster.Process) error {
+//			db, err := p.OpenDB("sqlite", source)
+//			if err != nil {
+//				return err
+//			}
+//			return serve(ctx, p.Client(), db)
+//		})
+//		// check the data here
+//	}, testcluster.Strict())
 //
-// At the first seed that fails, Explore prints a timeline and the command that repeats the seed,
-// and ends the test. Call it outside of a synctest bubble: it makes its own.
+// At the first seed that fails, Explore calls test again with fewer faults, so test must create
+// its data anew in each call. Explore then prints the timeline of the smallest failing run and the
+// command that repeats the seed, and ends the test.
+//
+// Call it outside of a synctest bubble: it makes its own.
 func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...ExploreOption) {
 	t.Helper()
-	cfg := exploreConfig{firstSeed: 1, seeds: 30, duration: 3 * time.Minute, faults: allFaults()}
+	cfg := exploreConfig{firstSeed: 1, seeds: 30, duration: 3 * time.Minute, faults: allFaults(), stallCheck: stallCheck, reruns: maxReruns}
 	for _, opt := range opts {
 		if opt == nil {
 			t.Fatal("testcluster: an option of Explore is nil")
@@ -41,12 +45,18 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	case inBubble():
 		t.Fatal("testcluster: call Explore outside of synctest.Test: it makes a bubble for each seed")
 	}
+	e := &exploration{cfg: cfg, test: test, real: startRealTime(), total: newCoverage()}
+	defer e.real.stop()
 	for i := range uint64(cfg.seeds) {
 		seed := cfg.firstSeed + i
-		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { exploreSeed(t, cfg, seed, test) }) {
+		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { e.exploreSeed(t, seed) }) {
 			t.FailNow()
 		}
+		if cfg.strict && e.total.stray != (site{}) {
+			break // no further seed can close that gap
+		}
 	}
+	e.reportGaps(t)
 }
 
 // ExploreOption changes what Explore tries.
@@ -58,7 +68,7 @@ func WithSeeds(first uint64, count int) ExploreOption {
 }
 
 // WithDuration sets for how long new faults begin, in virtual time. The default is 3 minutes.
-// Choose at least three periods of the service's rarest job.
+// Choose at least three periods of the service's rarest job, or use [WithStartTime].
 func WithDuration(d time.Duration) ExploreOption {
 	return func(c *exploreConfig) { c.duration = d }
 }
@@ -68,11 +78,44 @@ func WithFaults(kinds ...Fault) ExploreOption {
 	return func(c *exploreConfig) { c.faults = slices.Clone(kinds) }
 }
 
+// WithStartTime sets the virtual time at which each run begins, in the years 2000 to 2199. The default
+// is midnight UTC on 1 January 2000. To test a nightly job, begin 30 seconds before it is due.
+//
+// Explore then makes a baseline run, as with [Strict], so that faults can aim at steps that come only once.
+func WithStartTime(start time.Time) ExploreOption {
+	return func(c *exploreConfig) { c.start = start }
+}
+
+// WithRestarts restarts a process a second after it has returned an error, as a supervisor would.
+// An error before the first fault, or after the recovery from the last, still fails the test. So does a panic.
+func WithRestarts() ExploreOption {
+	return func(c *exploreConfig) { c.restarts = true }
+}
+
+// Strict fails the test in these cases, which are otherwise warnings:
+//
+//   - No step took effect.
+//   - The service called [Step] with a context that belongs to no process.
+//   - A job of package schedule was never due.
+//   - No pause outlasted the TTL of a lock.
+//   - Work that goes on in a run without faults has stopped after them.
+//
+// For the last, Explore calls the test's function once more before the first seed. In that baseline
+// run, [Scenario.Run] injects no fault, and ends the function as t.SkipNow does.
+func Strict() ExploreOption {
+	return func(c *exploreConfig) { c.strict = true }
+}
+
 type exploreConfig struct {
-	firstSeed uint64
-	seeds     int
-	duration  time.Duration
-	faults    []Fault
+	firstSeed  uint64
+	seeds      int
+	duration   time.Duration
+	faults     []Fault
+	start      time.Time
+	strict     bool
+	restarts   bool
+	stallCheck time.Duration
+	reruns     int
 }
 
 func (c exploreConfig) validate() error {
@@ -83,6 +126,9 @@ func (c exploreConfig) validate() error {
 	if c.duration < time.Second {
 		errs = append(errs, fmt.Errorf("WithDuration: the duration is %v, must be at least 1s", c.duration))
 	}
+	if year := c.start.UTC().Year(); !c.start.IsZero() && (year < 2000 || year > 2199) {
+		errs = append(errs, fmt.Errorf("WithStartTime: the year is %d, must be 2000 to 2199", year))
+	}
 	if len(c.faults) == 0 {
 		errs = append(errs, errors.New("WithFaults: name at least one kind of fault"))
 	}
@@ -92,40 +138,4 @@ func (c exploreConfig) validate() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-func exploreSeed(t *testing.T, cfg exploreConfig, seed uint64, test func(*testing.T, *Scenario)) {
-	events := new(timeline)
-	defer func() {
-		if t.Failed() {
-			report(t, seed, events)
-		}
-	}()
-	runBubble(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(stopTimeout) }) // goroutines that only sleep are no leak
-		events.begin(t.Failed)
-		s := newScenario(t, cfg, seed, events)
-		test(t, s)
-		if !s.started.Load() {
-			t.Error("testcluster: the function of Explore has not called Scenario.Run")
-		}
-	})
-}
-
-func report(t *testing.T, seed uint64, events *timeline) {
-	t.Logf("testcluster: seed %d has failed. Its timeline:\n%s\nRepeat it with this command. Add -artifacts to keep the whole timeline.\n%s",
-		seed, events.summary(), repeatCommand(t.Name()))
-	if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "timeline.txt"), []byte(events.whole()), 0o600); err != nil {
-		t.Logf("testcluster: save the timeline: %v", err)
-	}
-}
-
-// repeatCommand runs one subtest until it fails: the order of goroutines differs between runs.
-func repeatCommand(test string) string {
-	pkg := "."
-	if info, ok := debug.ReadBuildInfo(); ok && strings.HasSuffix(info.Path, ".test") {
-		pkg = strings.TrimSuffix(info.Path, ".test")
-	}
-	pattern := strings.NewReplacer("/", "$/^", "'", `'\''`).Replace(regexp.QuoteMeta(test))
-	return fmt.Sprintf("go test %s -run '^%s$' -count 10 -failfast", pkg, pattern)
 }

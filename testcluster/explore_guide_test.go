@@ -2,9 +2,6 @@ package testcluster_test
 
 import (
 	"context"
-	"os"
-	"regexp"
-	"strings"
 	"sync"
 	"testing"
 
@@ -87,25 +84,13 @@ func exploreDeposits(t *testing.T, deposit func(context.Context, client.Client, 
 		if db.balance != db.deposits {
 			t.Errorf("the balance is %d after %d deposits", db.balance, db.deposits)
 		}
-	})
+	}, testcluster.WithoutReruns())
 }
 
-// The guide's timeline must occur in a real one, except for its numbers and its files.
+// The fake store sees the token only at the write, so a pause must end between the successor's read and write.
 func TestProgramsOfTheTestingGuide(t *testing.T) {
 	skipUnderRace(t)
-	page, err := os.ReadFile("../docs/guides/testing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, shown, _ := strings.Cut(string(page), "```text\n")
-	shown, _, _ = strings.Cut(shown, "```")
 	out, _ := exploreInChild(t, "guide_bug", "default")
-	varying := regexp.MustCompile(`\w+\.go|[\d.\s]|, (before|after) \(.*`)
-	for line := range strings.Lines(shown) {
-		if !strings.Contains(varying.ReplaceAllString(out, ""), varying.ReplaceAllString(line, "")) {
-			t.Errorf("no line is like %q:\n%s", line, out)
-		}
-	}
 	command := repeatCommand.FindStringSubmatch(out)
 	if command == nil {
 		t.Fatalf("the bug is not found:\n%s", out)

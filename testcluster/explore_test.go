@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -19,7 +21,7 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// childVariable is "default", or the first seed and the count.
+// childVariable is "default", "reduce" to also rerun a planted bug with fewer faults, or the first seed and the count.
 const childVariable = "RAFTLOCK_EXPLORE_CHILD"
 
 // TestExploreChild has the explorations that other tests run in a child process, mostly to see them fail.
@@ -28,6 +30,9 @@ func TestExploreChild(t *testing.T) {
 		return
 	}
 	var opts []testcluster.ExploreOption
+	if os.Getenv(childVariable) != "reduce" {
+		opts = append(opts, testcluster.WithoutReruns())
+	}
 	var first, count int
 	if _, err := fmt.Sscan(os.Getenv(childVariable), &first, &count); err == nil {
 		opts = append(opts, testcluster.WithSeeds(uint64(first), count))
@@ -38,6 +43,14 @@ func TestExploreChild(t *testing.T) {
 	for name, misuse := range misuses {
 		t.Run(name, misuse.test)
 	}
+	for name, gap := range gaps {
+		t.Run(name, briefly(gap.serve))
+		t.Run(name+"_strict", briefly(gap.serve, testcluster.Strict()))
+	}
+	for name, serve := range deadlocks {
+		t.Run(name, briefly(serve))
+	}
+	t.Run("grpc_bug", exploring(grpcScenario(true), opts...))
 	t.Run("guide_bug", func(t *testing.T) { exploreDeposits(t, depositWithBug) })
 	t.Run("guide_fix", func(t *testing.T) { exploreDeposits(t, depositFixed) })
 	t.Run("correct", func(t *testing.T) { testcluster.Explore(t, plantedServices["no_token"].scenario(false), opts...) })
@@ -99,8 +112,9 @@ var repeatCommand = regexp.MustCompile(`go test github.com/raftlock/raftlock/tes
 func TestExploreExplainsAFailure(t *testing.T) {
 	skipUnderRace(t)
 	dir := t.TempDir()
-	out, _ := exploreInChild(t, "no_token", "default", "-test.artifacts", "-test.outputdir="+dir)
+	out, _ := exploreInChild(t, "no_token", "reduce", "-test.artifacts", "-test.outputdir="+dir)
 	wantOutput(t, out, `p\d+ +FAULT pause`, `gets "counter" with token \d+`, `STALE step .*\(explore_services_test.go:\d+, from explore_services_test.go:\d+\)`)
+	wantOutput(t, out, `fails with only \d of the seed's \d+ faults`)
 	command := repeatCommand.FindAllStringSubmatch(out, -1)
 	if len(command) != 1 || strings.Count(out, "\n") > 90 {
 		t.Fatalf("want one short report, of the first failing seed:\n%s", out)
@@ -190,6 +204,27 @@ var misuses = map[string]struct {
 		go forgotten(make(chan int))
 		return lead(ctx, p)
 	}), "(?s)never end.*forgotten.*seed 1 has failed"},
+	"early_start": {exploring(doNothing, testcluster.WithStartTime(time.Unix(0, 0))), "the year is 1970"},
+	"crash_loop": {briefly(func(context.Context, *testcluster.Process) error {
+		time.Sleep(10 * time.Second)
+		return errors.New("boom")
+	}, testcluster.WithRestarts(), testcluster.WithFaults(testcluster.FaultLeaderCrash)), "before it was told to stop: boom"},
+	"unknown_driver": {running(1, func(_ context.Context, p *testcluster.Process) error {
+		_, err := p.OpenDB("oracle", "")
+		return err
+	}), `unknown driver "oracle"`},
+	"socket": {briefly(func(context.Context, *testcluster.Process) error {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		if err == nil {
+			_, err = listener.Accept()
+		}
+		return err
+	}, testcluster.WithStallCheck(100*time.Millisecond)), "(?s)seed=1 hangs.*real socket.*explore_test.go"},
+	"spin": {briefly(func(context.Context, *testcluster.Process) error {
+		for {
+			runtime.Gosched()
+		}
+	}, testcluster.WithStallCheck(100*time.Millisecond)), "(?s)seed=1 hangs.*without ever waiting.*explore_test.go"},
 	"mutex": {exploring(func(_ *testing.T, s *testcluster.Scenario) {
 		var mu sync.Mutex
 		s.Run(9, func(ctx context.Context, _ *testcluster.Process) error {

@@ -3,6 +3,7 @@ package testcluster
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
@@ -56,3 +57,11 @@ func (c *Cluster) Logged(i int) (entries int, term uint64) {
 	_, found := c.load(i)
 	return len(found.Entries), found.Hard.GetTerm()
 }
+
+// WithStallCheck sets the real time between two looks for a hang.
+func WithStallCheck(d time.Duration) ExploreOption {
+	return func(c *exploreConfig) { c.stallCheck = d }
+}
+
+// WithoutReruns saves the time that the reduction of a failure takes.
+func WithoutReruns() ExploreOption { return func(c *exploreConfig) { c.reruns = 0 } }

@@ -31,11 +31,18 @@ func allFaults() []Fault {
 	return []Fault{FaultPause, FaultKill, FaultCut, FaultLostAnswers, FaultLeaderCrash, FaultRollingRestart}
 }
 
-// injection is one fault. The scenario's mutex guards successor.
+// injection is one fault. The scenario's mutex guards successor and effect.
 type injection struct {
 	kind      Fault
-	at        step     // without a site, it has struck at a random time
-	successor *Process // the first that has got a lock of the victim
+	at        step          // without a site, it has struck at a random time
+	successor *Process      // the first that has got a lock of the victim
+	effect    eventLevel    // the most suspicious that it has had
+	deliver   chan struct{} // closed when the steps that a pause has delayed may happen
+
+	// A replay needs the rest.
+	injector string
+	begun    time.Time
+	dice     rand.PCG // as they were after the strike
 }
 
 // takenOverBy notes that p has got a lock of the victim, and reports whether it is the first. f may be nil.
@@ -43,15 +50,22 @@ func (f *injection) takenOverBy(p *Process) bool {
 	if f == nil || f.successor != nil {
 		return false
 	}
-	f.successor = p
+	f.successor, f.effect = p, takeoverLevel
 	return true
 }
 
 // injector injects one fault after the other.
 type injector struct {
 	*Scenario
-	dice *rand.Rand
-	end  time.Time
+	name   string
+	source *rand.PCG // of dice
+	dice   *rand.Rand
+	end    time.Time
+}
+
+func (s *Scenario) newInjector(name string) injector {
+	source := diceSource(s.seed, "injector", name)
+	return injector{s, name, source, rand.New(source), time.Now().Add(s.cfg.duration)}
 }
 
 // injectFaults returns when the last fault is healed. It runs two injectors, so that a fault can
@@ -63,10 +77,14 @@ func (s *Scenario) injectFaults() {
 		kinds = append(kinds, FaultPause, FaultPause) // it finds the most, and has the most variants
 	}
 	local := slices.DeleteFunc(slices.Clone(kinds), func(f Fault) bool { return f == FaultLeaderCrash || f == FaultRollingRestart })
-	end := time.Now().Add(s.cfg.duration)
-	first, second := injector{s, dice(s.seed, "injector", "first"), end}, injector{s, dice(s.seed, "injector", "second"), end}
+	first, second := s.newInjector("first"), s.newInjector("second")
 	var background sync.WaitGroup
 	defer background.Wait()
+	if s.kind == replayTrial {
+		background.Go(second.replay)
+		first.replay()
+		return
+	}
 	background.Go(func() {
 		second.sleepUpTo(s.cfg.duration / 2)
 		second.run(local)
@@ -85,6 +103,35 @@ func (in injector) run(kinds []Fault) {
 		}
 		in.sleepUpTo(10 * time.Second)
 	}
+}
+
+// replay injects this injector's part of the script. Without the other faults, the run takes another
+// course. So each strikes at the next step of its site, in whichever process takes that.
+func (in injector) replay() {
+	for _, old := range in.script {
+		if old.injector != in.name || in.t.Failed() {
+			continue
+		}
+		if old.at.site == (site{}) {
+			time.Sleep(time.Until(old.begun))
+		} else {
+			time.Sleep(time.Until(old.begun) - time.Second/2) // a step that comes only once may be early
+		}
+		if f := (&injection{kind: old.kind}); in.strikeLike(f, old.at) {
+			*in.source = old.dice
+			in.complete(f)
+		}
+	}
+	time.Sleep(time.Until(in.end))
+}
+
+func (in injector) strikeLike(f *injection, old step) bool {
+	if old.site != (site{}) {
+		return in.awaitStep(in.cfg.period(), func(at step) bool { return at.site == old.site && at.after == old.after && in.strike(f, at) })
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return slices.ContainsFunc(in.processes, func(p *Process) bool { return p.index == old.process.index && in.strike(f, step{process: p}) })
 }
 
 func (in injector) sleepUpTo(d time.Duration) { time.Sleep(between(in.dice, d/10, d)) }
@@ -122,13 +169,17 @@ func (in injector) strikeNow(f *injection) bool {
 	return slices.ContainsFunc(in.dice.Perm(len(candidates)), func(i int) bool { return in.strike(f, step{process: candidates[i]}) })
 }
 
-// strike begins a fault, unless the process has one or is stopping. in.mu is held.
+// strike begins a fault, unless the process has one, is stopping, or may be deadlocked. in.mu is held.
 func (in injector) strike(f *injection, at step) bool {
 	p := at.process
-	if p.fault != nil || p.stopping() {
+	if p.fault != nil || p.stopping() || in.cycle.Load().includes(p) {
 		return false
 	}
-	p.fault, f.at = f, at
+	p.fault, f.at, in.phase = f, at, faulting
+	f.deliver, f.injector, f.begun = make(chan struct{}), in.name, time.Now()
+	if !in.t.Failed() {
+		in.struck = append(in.struck, f)
+	}
 	text := "FAULT " + string(f.kind)
 	if at.after {
 		text += ", after"
@@ -151,14 +202,15 @@ func (in injector) strike(f *injection, at step) bool {
 
 // complete lets a fault last, and heals it.
 func (in injector) complete(f *injection) {
+	f.dice = *in.source
 	if f.kind != FaultRollingRestart {
 		defer in.disturb()()
 	}
 	switch f.kind {
 	case FaultPause:
-		if in.wakeAtStep(f) {
-			return
-		}
+		in.awaitWake(f)
+		close(f.deliver) // the process's clock still stands, so the contexts of its holds have not ended
+		time.Sleep(deliveryTime)
 	case FaultKill:
 		in.sleepUpTo(5 * time.Second)
 		in.replace(f.at.process)
@@ -185,32 +237,25 @@ func (in injector) heal(f *injection) {
 	p.locks.machine.free()
 }
 
-// wakeAtStep waits beyond the TTL. Three pauses in four end sooner, just before one of the first steps
+// awaitWake waits beyond the TTL. Three pauses in four end sooner, just before one of the first steps
 // of the lock's next holder: until its first write, a store may know only the old token.
-func (in injector) wakeAtStep(f *injection) bool {
+func (in injector) awaitWake(f *injection) {
 	ttl := in.longestTTL()
 	variant, skip := in.dice.IntN(4), in.dice.IntN(3)
-	return in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
+	in.cover(func(c *coverage) { c.outlasted = max(c.outlasted, ttl) })
+	in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
 		if at.after || at.process != f.successor {
 			return false
 		}
 		skip--
-		wake := variant < 2 && at.site == f.at.site || variant == 2 && skip < 0
-		if wake {
-			in.heal(f)
-		}
-		return wake
+		return variant < 2 && at.site == f.at.site || variant == 2 && skip < 0
 	})
-}
-
-func (in injector) replace(old *Process) {
-	in.startProcess(old.index, "starts in place of "+old.name)
 }
 
 func (in injector) rollOut(f *injection) {
 	surge := in.dice.IntN(2) == 0
 	for _, old := range slices.Insert(in.Processes(), 0, f.at.process) {
-		if !in.claim(old, f) {
+		if old != f.at.process && in.cycle.Load().includes(old) || !in.claim(old, f) {
 			continue
 		}
 		if surge {

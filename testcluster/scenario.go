@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -17,14 +18,25 @@ const (
 	retryMargin = 10 * time.Second
 )
 
+// phase is how far a Run has come.
+type phase int
+
+const (
+	starting   phase = iota
+	faulting         // from the first fault on
+	recovering       // all faults are healed
+	checking
+	stopped
+)
+
 // Scenario is one seed of Explore. Call Go, OnRecovered and then Run from the test's goroutine.
 // The other methods may be called from any goroutine.
 type Scenario struct {
+	*exploration
+	*trial
 	t        *testing.T
-	cfg      exploreConfig
-	seed     uint64
 	cluster  *Cluster
-	timeline *timeline
+	sessions sqlSessions
 	network  httpNetwork
 	outside  *httpHost // the test's own
 
@@ -33,12 +45,18 @@ type Scenario struct {
 	loads   []func(context.Context)
 	checks  []func()
 	exits   sync.WaitGroup
+	ofTest  sync.Map // by goroutine: true for the test's own, false for the first of a process
+	cycle   atomic.Pointer[waitCycle]
 
 	mu        sync.Mutex
 	processes []*Process         // all that were ever started
 	holders   map[string]holding // by lock
 	granted   bool
-	stepped   bool
+	grants    []*lockGrant
+	calls     []*lockCall        // those that are under way
+	worked    map[site]time.Time // the last step of a lock holder
+	covered   *coverage
+	phase     phase
 	ttl       time.Duration // the longest that the service uses
 	sites     []site        // where faults can expect a step
 	traps     []*trap
@@ -46,9 +64,16 @@ type Scenario struct {
 	recovered time.Time // when the healed faults no longer block a lock
 }
 
-func newScenario(t *testing.T, cfg exploreConfig, seed uint64, events *timeline) *Scenario {
-	s := &Scenario{t: t, cfg: cfg, seed: seed, timeline: events, holders: map[string]holding{}, sites: []site{{}}}
-	s.cluster = New(&clusterTB{TB: t}, 3, WithSeed(seed), func(c *Cluster) { c.tick = scenarioTick })
+func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
+	s := &Scenario{exploration: e, trial: tr, t: t, holders: map[string]holding{}, worked: map[site]time.Time{}, sites: []site{{}}, covered: e.total}
+	s.sessions = sqlSessions{real: e.real, unlocked: make(chan struct{})}
+	if tr.kind != randomTrial {
+		s.covered = newCoverage()
+	}
+	if !e.cfg.start.IsZero() {
+		s.sites = append(s.sites, e.baseline.sites...)
+	}
+	s.cluster = New(&clusterTB{TB: t}, 3, WithSeed(s.seed), func(c *Cluster) { c.tick = scenarioTick })
 	s.outside = s.network.add(httpAddr{hostPort: "test.invalid:80"}, newMachine())
 	t.Cleanup(s.outside.close)
 	return s
@@ -65,7 +90,9 @@ func newScenario(t *testing.T, cfg exploreConfig, seed uint64, events *timeline)
 // The test fails if a process that was not killed returns any other error, if serve has not
 // returned 5 minutes after the end of ctx, and if no lock was ever granted. A fault of another
 // process can hold up a graceful stop. So during a fault and for two TTLs after it, a stop may
-// take longer, or return any error. A rolling restart is no such fault.
+// take longer, or return any error. A rolling restart is no such fault. See also [WithRestarts].
+//
+// The test also fails for a deadlock: holders wait for each other, and no timeout ends that.
 func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error) {
 	s.t.Helper()
 	s.requireSetup("Run", serve != nil)
@@ -73,34 +100,80 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 		s.t.Fatalf("testcluster: Run needs at least 1 process, not %d", n)
 	}
 	s.started.Store(true)
-	s.serve = serve
+	s.serve, s.ran = serve, !s.t.Failed()
+	defer s.watch()()
 	defer s.stopProcesses()
 	for index := range n {
 		s.startProcess(index, "starts")
 	}
-	loading, cancelLoads := context.WithCancel(context.Background())
+	loading, cancelLoads := context.WithCancel(context.WithValue(context.Background(), loadKey{}, true))
 	for _, fn := range s.loads {
 		load := newService(loading, s.t, "a function of Scenario.Go")
-		go load.run(func(ctx context.Context) error { fn(ctx); return nil })
+		go load.run(func(ctx context.Context) error {
+			s.ofTest.Store(ownGoroutine(), true)
+			fn(ctx)
+			return nil
+		})
 		defer load.stop()
 	}
 	defer cancelLoads() // all at once, because one may wait for another
 
-	s.injectFaults()
-	if s.t.Failed() {
-		return
+	if s.kind == baselineTrial {
+		s.observeBaseline()
+		s.awaitCycle()
+		s.t.SkipNow() // the test's checks may expect faults
 	}
-	s.timeline.add(event{level: faultLevel, text: "all faults are healed"})
-	time.Sleep(2*s.longestTTL() + retryMargin) // a dead holder's lock may go to a dead waiter
+	if s.injectFaults(); !s.t.Failed() {
+		s.checkRecovery()
+	}
+}
+
+// watch looks for deadlocks, hangs and steps without a process, until stop is called.
+func (s *Scenario) watch() (stop func()) {
+	bubble := ownBubble()
+	runningScenarios.Store(bubble, s)
+	s.ofTest.Store(ownGoroutine(), true)
+	s.pulse.beat()
+	s.pulse.running.Store(true)
+	ctx, cancel := context.WithCancel(context.Background())
+	go s.watchForDeadlocks(ctx)
+	return func() {
+		cancel()
+		s.pulse.running.Store(false)
+		runningScenarios.Delete(bubble)
+	}
+}
+
+func (s *Scenario) enter(next phase) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.phase = next
+}
+
+// recoveryTime has two TTLs, because a dead holder's lock may go to a dead waiter.
+func (s *Scenario) recoveryTime() time.Duration { return 2*s.longestTTL() + retryMargin }
+
+func (s *Scenario) checkRecovery() {
+	s.t.Helper()
+	healed := time.Now()
+	if len(s.struck) > 0 {
+		s.enter(recovering)
+		s.timeline.add(event{level: faultLevel, text: "all faults are healed"})
+	}
+	time.Sleep(s.recoveryTime())
+	s.enter(checking)
+	recovered := time.Now().Add(-retryMargin)
+	s.awaitCycle()
 	for _, check := range s.checks {
 		check()
 	}
+	s.checkProgress(healed, recovered)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.stepped { // a service without a store is no error
-		s.t.Log("testcluster: WARNING: no process has called Step with its own context, so all faults struck at random times, which finds few bugs")
-	}
 	if !s.granted {
+		if !s.covered.stepped {
+			s.t.Log("testcluster: " + noStepGap)
+		}
 		s.t.Error("testcluster: no lock was ever granted, so this run has shown nothing. " +
 			"Let the service use Process.Client, send it requests with Scenario.Go, or give a rare job time with WithDuration")
 	}
@@ -132,6 +205,11 @@ func (s *Scenario) Processes() []*Process {
 
 // HTTPClient returns the test's own client, which reaches "http://" + Process.Addr() and nothing else.
 func (s *Scenario) HTTPClient() *http.Client { return s.outside.client }
+
+// Dial is like [Process.Dial], for the test's own connections.
+func (s *Scenario) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return s.outside.dial(ctx, "tcp", addr)
+}
 
 // Seed returns the seed, for the test's own random choices.
 func (s *Scenario) Seed() uint64 { return s.seed }
@@ -166,11 +244,13 @@ func (s *Scenario) disturbedSince(since time.Time) bool {
 }
 
 func (s *Scenario) stopProcesses() {
+	s.enter(stopped)
 	s.timeline.add(event{level: faultLevel, text: "the service is stopped"})
 	for _, p := range s.Processes() {
 		p.service.cancel()
 	}
 	s.exits.Wait()
+	s.sessions.closing.Wait()
 }
 
 // clusterTB shows a cluster only its own failures. So the members' log does not bury the timeline

@@ -1,9 +1,7 @@
 package testcluster
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -30,21 +28,33 @@ type processClient struct {
 	process *Process
 }
 
-// holding is the newest exclusive grant of a lock.
-type holding struct {
-	process *Process
-	token   int64
-}
-
 func (c *processClient) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	latency := callLatency
 	if ctx.Err() != nil {
 		latency = cancelledLatency
 	}
 	c.process.delay(latency)
+	if req == nil {
+		return c.Client.Acquire(ctx, req)
+	}
+	s := c.process.scenario
+	if req.ClientID == input.JobOwner {
+		s.noteJob(req)
+		return c.Client.Acquire(ctx, req)
+	}
+	call := &lockCall{AcquireRequest: *req, ctx: ctx, process: c.process, goroutine: ownGoroutine(), begun: time.Now()}
+	end := s.noteCall(call)
 	result, err := c.Client.Acquire(ctx, req)
-	if err == nil && req.ClientID != input.JobOwner {
-		c.process.scenario.noteGrant(req, holding{c.process, result.Lock.Version})
+	if end(); err == nil {
+		s.noteGrant(call, result.Lock)
+	}
+	return result, err
+}
+
+func (c *processClient) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	result, err := c.Client.Renew(ctx, req)
+	if err == nil && result.Lock != nil {
+		c.process.scenario.noteRenewal(result.Lock)
 	}
 	return result, err
 }
@@ -54,37 +64,4 @@ func (c *processClient) Release(ctx context.Context, req *client.ReleaseRequest)
 		c.process.scenario.noteRelease(req.LockID, holding{c.process, req.Version})
 	}
 	return c.Client.Release(ctx, req)
-}
-
-func (s *Scenario) noteGrant(req *client.AcquireRequest, grant holding) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.granted = true
-	if ttl := cmp.Or(req.TTL, defaultTTL); ttl <= max(markerTTL, s.cfg.duration) {
-		s.ttl = max(s.ttl, ttl)
-	}
-	e := event{who: grant.process.name, text: fmt.Sprintf("gets %q with token %d", req.LockID, grant.token)}
-	if last := s.holders[req.LockID]; req.Limit == 0 && grant.token > last.token {
-		s.holders[req.LockID] = grant
-		if last.process != nil && last.process != grant.process && last.process.fault.takenOverBy(grant.process) {
-			e.level, e.fault = takeoverLevel, last.process.fault
-		}
-	}
-	s.timeline.add(e)
-}
-
-// noteRelease forgets a grant, unless a fault may keep the release from arriving.
-func (s *Scenario) noteRelease(lock string, grant holding) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, blocked := grant.process.locks.machine.open(); blocked == nil && s.holders[lock] == grant {
-		s.holders[lock] = holding{token: grant.token}
-		s.timeline.add(event{who: grant.process.name, text: fmt.Sprintf("releases %q", lock)})
-	}
-}
-
-func (s *Scenario) longestTTL() time.Duration {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return cmp.Or(s.ttl, defaultTTL)
 }

@@ -6,10 +6,16 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/peer"
 
 	"github.com/raftlock/raftlock/client"
 )
+
+// restartDelay is how long the supervisor of WithRestarts waits.
+const restartDelay = time.Second
 
 // Process is one run of a service in a Scenario, from its start to its stop or kill.
 // Its methods may be called concurrently.
@@ -21,6 +27,7 @@ type Process struct {
 	host     *httpHost
 	service  *service
 	exited   chan struct{} // closed when its function has returned, and its client is closed
+	replaced atomic.Bool
 
 	// The scenario's mutex guards the rest.
 	dice  *rand.Rand
@@ -41,11 +48,17 @@ func (p *Process) Client() client.Client { return p.locks }
 func (p *Process) Addr() string { return p.host.addr.hostPort }
 
 // Listener accepts the connections to Addr, in memory. Step works with the contexts of the requests
-// that an http.Server reads from it. It is closed with its connections when the process ends.
+// that an http.Server or a grpc.Server reads from it. It is closed with its connections when the process ends.
 func (p *Process) Listener() net.Listener { return p.host }
 
 // HTTPClient reaches the other processes, and nothing else. The faults of both ends apply.
 func (p *Process) HTTPClient() *http.Client { return p.host.client }
+
+// Dial connects to the Addr of a process. The faults of both ends apply. For gRPC, pass it to
+// grpc.WithContextDialer, and use the target "passthrough:///" + Addr.
+func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return p.host.dial(ctx, "tcp", addr)
+}
 
 // Running reports whether the process is neither paused nor dead. Go cannot freeze or kill goroutines,
 // so a check that looks into the memory of processes must skip those that do not run.
@@ -63,12 +76,18 @@ func processOf(ctx context.Context) *Process {
 		return p
 	}
 	addr, _ := ctx.Value(http.LocalAddrContextKey).(httpAddr)
+	if caller, ok := peer.FromContext(ctx); ok && addr.process == nil {
+		addr, _ = caller.LocalAddr.(httpAddr)
+	}
 	return addr.process
 }
 
 func (s *Scenario) startProcess(index int, note string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.phase == stopped {
+		return
+	}
 	name := fmt.Sprint("p", len(s.processes)+1)
 	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
@@ -78,10 +97,38 @@ func (s *Scenario) startProcess(index int, note string) {
 	s.processes = append(s.processes, p)
 	s.timeline.add(event{who: name, text: note})
 	go p.service.run(func(ctx context.Context) error {
+		s.ofTest.Store(ownGoroutine(), false)
 		p.delay(callLatency)
-		return s.serve(ctx, p)
+		return p.supervise(s.serve(ctx, p))
 	})
 	s.exits.Go(p.exit)
+}
+
+// replace starts one successor, even if a rollout and the supervisor both ask for it.
+func (s *Scenario) replace(old *Process) {
+	if !old.replaced.Swap(true) {
+		s.startProcess(old.index, "starts in place of "+old.name)
+	}
+}
+
+// supervise returns the result of the process, or nil if it restarts the process because of it.
+func (p *Process) supervise(err error) error {
+	s := p.scenario
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err == nil || p.stopping() || s.phase != faulting && s.phase != recovering:
+		return err
+	case !s.cfg.restarts:
+		return fmt.Errorf("%w (if a supervisor restarts your service, use WithRestarts)", err)
+	}
+	s.timeline.add(event{who: p.name, text: fmt.Sprintf("exits with the error %.200q", err)})
+	s.exits.Go(func() {
+		<-p.exited
+		time.Sleep(restartDelay)
+		s.replace(p)
+	})
+	return nil
 }
 
 // exit cleans up after the process, whatever ends it.
@@ -106,11 +153,13 @@ func (p *Process) kill() {
 
 // delay sleeps for a seeded time up to limit. Goroutines that wake at different instants run in
 // the same order each time, and a loop without a sleep of its own lets virtual time pass.
-func (p *Process) delay(limit time.Duration) {
+func (p *Process) delay(limit time.Duration) { time.Sleep(p.latency(limit)) }
+
+func (p *Process) latency(limit time.Duration) time.Duration {
+	p.scenario.pulse.beat()
 	p.scenario.mu.Lock()
-	d := between(p.dice, time.Millisecond, limit)
-	p.scenario.mu.Unlock()
-	time.Sleep(d)
+	defer p.scenario.mu.Unlock()
+	return between(p.dice, time.Millisecond, limit)
 }
 
 func between(dice *rand.Rand, least, most time.Duration) time.Duration {

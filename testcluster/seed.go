@@ -16,10 +16,12 @@ func WithSeed(seed uint64) Option {
 
 // dice are those of one thing that befalls a member, for as long as the cluster
 // lives. They must be used under a lock.
-func dice(seed uint64, of, name string) *rand.Rand {
+func dice(seed uint64, of, name string) *rand.Rand { return rand.New(diceSource(seed, of, name)) }
+
+func diceSource(seed uint64, of, name string) *rand.PCG {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(of + "\x00" + name)) // a hash has no errors
-	return rand.New(rand.NewPCG(seed, h.Sum64()))
+	return rand.NewPCG(seed, h.Sum64())
 }
 
 // tellSeed tells a test that failed how to have the same faults again.

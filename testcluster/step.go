@@ -3,23 +3,24 @@ package testcluster
 import (
 	"context"
 	"errors"
-	"fmt"
-	"path"
-	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
-// stepLatency is the longest time that a step takes without a fault.
-const stepLatency = 20 * time.Millisecond
+const (
+	// stepLatency is the longest time that a step takes without a fault.
+	stepLatency = 20 * time.Millisecond
+	// deliveryTime lets the operation after a step finish. It is shorter than any step.
+	deliveryTime = 100 * time.Microsecond
+)
 
 var errDead = errors.New("testcluster: this process was killed, or has exited")
 
 // Step marks a place where a fault hurts. Call it first in each method of a fake store, before
-// that locks a mutex:
+// that locks a mutex, or in a hook of a real store's client. For SQL, use [Process.OpenDB] instead.
 //
 //	if err := testcluster.Step(ctx); err != nil {
 //		return err
@@ -29,24 +30,53 @@ var errDead = errors.New("testcluster: this process was killed, or has exited")
 // 20 ms of virtual time, and blocks while its process is paused. It returns an error if the process
 // was killed or has exited. It ignores the end of ctx, as a request does that is already on its way.
 //
-// ctx must derive from the context of a process, or of a request to its Listener. With any other,
-// and so outside of Explore, Step returns nil at once.
+// After a pause, Step returns just before the process notices that it has lost its locks. So the
+// delayed operation happens even if the store checks ctx. A deadline of ctx does pass during a
+// pause: if the service sets one, give the store context.WithoutCancel(ctx).
+//
+// ctx must derive from the context of a process, or of an HTTP or gRPC request to its Listener. With
+// any other, and so outside of Explore, Step returns nil at once; see [Strict].
 func Step(ctx context.Context) error {
 	p := processOf(ctx)
 	if p == nil {
+		if s := scenarioOfStray(ctx); s != nil {
+			at := s.callers.here("")
+			s.cover(func(c *coverage) { c.stray = at })
+		}
 		return nil
 	}
-	s, at := p.scenario, step{process: p}
-	runtime.Callers(2, at.site[:])
-	s.beforeStep(at)
-	p.delay(stepLatency) // a process that this step has woken goes first
+	at := p.scenario.callers.here("")
+	delayed, err := p.step(ctx, context.Background(), at)
+	if delayed && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		p.scenario.cover(func(c *coverage) { c.expired = at })
+	}
+	return err
+}
+
+// step waits until an operation of the work with ctx may happen. Only the end of abort stops it.
+func (p *Process) step(ctx, abort context.Context, where site) (delayed bool, _ error) {
+	s, at := p.scenario, step{process: p, site: where}
+	s.beforeStep(at, diagnostics.HoldsOf(ctx))
+	select {
+	case <-time.After(p.latency(stepLatency)): // a process that this step has woken goes first
+	case <-abort.Done():
+		return false, abort.Err()
+	}
 	for !s.takeStep(&at) {
 		if p.dead() {
-			return errDead
+			return false, errDead
 		}
-		p.locks.machine.stand()
+		if at.delayed == nil { // the test has paused the client itself
+			p.locks.machine.stand()
+			continue
+		}
+		select {
+		case <-at.delayed.deliver:
+		case <-abort.Done():
+			return false, abort.Err()
+		}
 	}
-	return nil
+	return at.delayed != nil, nil
 }
 
 // step is the moment before or after a step of a process.
@@ -57,25 +87,15 @@ type step struct {
 	delayed *injection // the pause that has held it up, or nil
 }
 
-// site is the innermost callers of Step. The zero site stands for any.
-type site [3]uintptr
-
-func (s site) String() string {
-	frames := runtime.CallersFrames(s[:])
-	store, _ := frames.Next()
-	caller, _ := frames.Next()
-	_, name, _ := strings.Cut(path.Base(store.Function), ".")
-	return fmt.Sprintf("%s (%s:%d, from %s:%d)", name, path.Base(store.File), store.Line, path.Base(caller.File), caller.Line)
-}
-
-func (s *Scenario) beforeStep(at step) {
+func (s *Scenario) beforeStep(at step, holds []diagnostics.Hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !at.process.Running() {
 		return
 	}
-	s.stepped = true
-	if !slices.Contains(s.sites, at.site) {
+	s.covered.stepped = true
+	s.noteWork(at, holds)
+	if !at.site.minor && !slices.Contains(s.sites, at.site) {
 		s.sites = append(s.sites, at.site)
 	}
 	s.fireTraps(at)
@@ -86,13 +106,19 @@ func (s *Scenario) beforeStep(at step) {
 func (s *Scenario) takeStep(at *step) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !at.process.Running() {
-		at.delayed = at.process.fault
-		return false
+	if p := at.process; !p.Running() {
+		at.delayed = nil
+		if p.dead() || p.fault == nil || p.fault.kind != FaultPause {
+			return false
+		}
+		if at.delayed = p.fault; !chans.IsClosed(p.fault.deliver) {
+			return false
+		}
 	}
 	e := event{who: at.process.name, text: "step", site: at.site}
 	if at.delayed != nil && at.delayed.successor != nil {
 		e.level, e.fault, e.text = staleLevel, at.delayed, "STALE step"
+		at.delayed.effect = staleLevel
 	}
 	s.timeline.add(e)
 	at.after = true

@@ -14,6 +14,8 @@ const (
 	// A summary has the last shownFaults beginnings and ends of faults. It has the events around
 	// shownSuspects of the faults, and the last shownEvents of all.
 	shownFaults, shownSuspects, shownEvents = 20, 3, 6
+	// shownContext is how many events lead up to a cycle, or begin a run without faults.
+	shownContext = 24
 )
 
 type eventLevel int
@@ -22,6 +24,7 @@ const (
 	detailLevel   eventLevel = iota
 	takeoverLevel            // another process gets a lock of a fault's victim
 	staleLevel               // the victim takes a step that it began before the takeover
+	cycleLevel               // holders wait for each other
 	faultLevel               // a fault or a phase begins or ends
 )
 
@@ -74,26 +77,37 @@ func (l *timeline) whole() string {
 func (l *timeline) summary() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	suspects, shown, faults := l.suspects(), map[int]bool{}, 0
+	suspects, shown, faults, cycles := l.suspects(), map[int]bool{}, 0, 0
+	show := func(from, to int) {
+		for i := from; i <= to; i++ {
+			shown[i] = true
+		}
+	}
 	for i, e := range slices.Backward(l.events) {
 		if e.level == faultLevel && faults < shownFaults {
-			shown[i] = true
+			show(i, i)
 			faults++
 		}
-		if slices.Contains(suspects, e.fault) {
-			for near := i - 2; near <= i+2; near++ {
-				shown[near] = true
-			}
+		if e.level == cycleLevel && cycles == 0 {
+			show(i-shownContext, i)
+			cycles++
 		}
+		if slices.Contains(suspects, e.fault) {
+			near := 2 * shownSuspects / len(suspects)
+			show(i-near, i+near)
+		}
+	}
+	if len(suspects)+cycles == 0 {
+		show(0, shownContext)
 	}
 	return l.format(func(i int) bool { return shown[i] || i >= len(l.events)-shownEvents })
 }
 
-// suspects are the last faults that have led to a stale step, or else to a takeover.
+// suspects are the last faults that have led to a stale step, or else to a takeover, or else any.
 func (l *timeline) suspects() (faults []*injection) {
-	for _, level := range []eventLevel{staleLevel, takeoverLevel} {
+	for _, level := range []eventLevel{staleLevel, takeoverLevel, faultLevel} {
 		for _, e := range slices.Backward(l.events) {
-			if e.level == level && len(faults) < shownSuspects && !slices.Contains(faults, e.fault) {
+			if e.level == level && e.fault != nil && len(faults) < shownSuspects && !slices.Contains(faults, e.fault) {
 				faults = append(faults, e.fault)
 			}
 		}

@@ -1,0 +1,128 @@
+package testcluster
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/serve/deadlock"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// deadlockAfter is how long a cycle must last. A request does not show every timeout: that of a
+// mutex.Set, WithMaxHold or a timer of the service may still end it.
+const deadlockAfter = 10 * time.Minute
+
+// waitCycle is a suspected deadlock. Faults spare its processes, because they would dissolve it.
+type waitCycle struct {
+	*pb.Deadlock // its holders are the names of processes
+	since        time.Time
+}
+
+// includes may be called on nil.
+func (c *waitCycle) includes(p *Process) bool {
+	return c != nil && slices.ContainsFunc(c.Links, func(l *pb.Deadlock_Link) bool { return l.Holder == p.name })
+}
+
+// continuesIn reports whether d has all links of c, which may be nil.
+func (c *waitCycle) continuesIn(d *pb.Deadlock) bool {
+	return c != nil && !slices.ContainsFunc(c.Links, func(old *pb.Deadlock_Link) bool {
+		return !slices.ContainsFunc(d.Links, func(l *pb.Deadlock_Link) bool { return l.Token == old.Token && l.WaitsFor == old.WaitsFor })
+	})
+}
+
+func (s *Scenario) watchForDeadlocks(ctx context.Context) {
+	ticker := time.NewTicker(max(2*time.Second, s.cfg.duration/10_000))
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			s.pulse.beat()
+			s.checkCycle(s.findDeadlocks())
+		}
+	}
+}
+
+func (s *Scenario) checkCycle(found []*pb.Deadlock) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch cycle := s.cycle.Load(); {
+	case len(found) == 0 || s.t.Failed():
+		s.cycle.Store(nil)
+	case !slices.ContainsFunc(found, cycle.continuesIn):
+		s.cycle.Store(&waitCycle{found[0], time.Now()})
+		s.timeline.add(event{level: cycleLevel, text: "CYCLE: " + deadlock.Describe(found[0])})
+	case time.Since(cycle.since) >= deadlockAfter:
+		s.t.Errorf("testcluster: deadlock: %s. No timeout has ended it in %v. "+
+			"Take the locks in the same order everywhere, or together with client.And. Locks are not reentrant", deadlock.Describe(cycle.Deadlock), deadlockAfter)
+	}
+}
+
+// awaitCycle waits until the present cycle has ended by itself, or has failed the test.
+func (s *Scenario) awaitCycle() {
+	for cycle := s.cycle.Load(); cycle != nil && s.cycle.Load() == cycle; {
+		time.Sleep(time.Second)
+	}
+}
+
+// findDeadlocks gives the members' detector the waits that have no timeout.
+func (s *Scenario) findDeadlocks() []*pb.Deadlock {
+	s.mu.Lock()
+	table := waitTable{calls: slices.Clone(s.calls)}
+	for _, g := range s.liveGrants() {
+		table.grants = append(table.grants, *g)
+	}
+	s.mu.Unlock()
+	table.calls = slices.DeleteFunc(table.calls, func(c *lockCall) bool {
+		_, limited := c.ctx.Deadline()
+		return limited || !c.Wait || c.WaitTimeout < retry.MaxWait || !c.process.Running()
+	})
+	slices.SortStableFunc(table.calls, func(a, b *lockCall) int { return cmp.Compare(b.Priority, a.Priority) })
+	return deadlock.Find(table, table.nestedWaits())
+}
+
+// waitTable is the deadlock.Table of what the processes know.
+type waitTable struct {
+	calls  []*lockCall
+	grants []lockGrant
+}
+
+// nestedWaits also counts the idle grants that the waiting goroutine has acquired, because a
+// handle has no context, and that of a Held may not have been passed on.
+func (t waitTable) nestedWaits() (waits []deadlock.Wait) {
+	for _, c := range t.calls {
+		holds := diagnostics.HoldsOf(c.ctx)
+		for _, g := range t.grants {
+			if g.isIn(holds) || g.goroutine == c.goroutine && g.renewed && g.lastStep.Before(c.begun) {
+				waiter := command.Caller{Client: c.ClientID, Request: c.RequestID}
+				waits = append(waits, deadlock.Wait{Lock: c.LockID, Waiter: waiter, Holder: g.process.name, Token: g.token})
+			}
+		}
+	}
+	return waits
+}
+
+func (t waitTable) Holders(lock string) (holders []fsm.Holder) {
+	for _, g := range t.grants {
+		if g.LockID == lock {
+			holders = append(holders, fsm.Holder{Client: g.process.name, Version: g.token, Share: g.share()})
+		}
+	}
+	return holders
+}
+
+func (t waitTable) Waiters(lock string) (waiters []fsm.Waiter) {
+	for _, c := range t.calls {
+		if c.LockID == lock {
+			waiters = append(waiters, fsm.Waiter{Client: c.ClientID, Request: c.RequestID, Share: c.share()})
+		}
+	}
+	return waiters
+}

@@ -1,0 +1,118 @@
+package testcluster
+
+import (
+	"fmt"
+	"path"
+	"reflect"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+)
+
+const modulePath = "github.com/raftlock/raftlock/"
+
+// site is the place of a step in the service's code. The zero site stands for any.
+type site struct {
+	name  string    // of the store's method, or of the SQL operation
+	lines [3]string // the innermost callers in the service, as file:line
+	// minor marks a step that only prepares the service's own, such as a token check of fence.DB.
+	// Faults do not aim at it.
+	minor bool
+}
+
+func (s site) String() string {
+	if s.lines[1] == "" {
+		return fmt.Sprintf("%s (%s)", s.name, s.lines[0])
+	}
+	return fmt.Sprintf("%s (%s, from %s)", s.name, s.lines[0], s.lines[1])
+}
+
+// callStack identifies a site before its frames are resolved.
+type callStack struct {
+	operation string // empty for Step
+	callers   [48]uintptr
+}
+
+// siteCache resolves each call stack once.
+type siteCache struct{ sites sync.Map }
+
+// here returns the site from which its caller was called.
+func (c *siteCache) here(operation string) site {
+	stack := callStack{operation: operation}
+	n := runtime.Callers(3, stack.callers[:])
+	if known, ok := c.sites.Load(stack); ok {
+		return known.(site)
+	}
+	var frames []runtime.Frame
+	for all, more := runtime.CallersFrames(stack.callers[:n]), true; more; {
+		var frame runtime.Frame
+		frame, more = all.Next()
+		frames = append(frames, frame)
+	}
+	found := siteOf(operation, frames)
+	c.sites.Store(stack, found)
+	return found
+}
+
+func siteOf(operation string, frames []runtime.Frame) site {
+	s := site{name: operation, minor: isMinor(operation, frames)}
+	if operation == "" {
+		frames = withoutHook(frames)
+		_, s.name, _ = strings.Cut(path.Base(frames[0].Function), ".")
+	}
+	if slices.ContainsFunc(frames, inService) {
+		frames = slices.DeleteFunc(frames, func(f runtime.Frame) bool { return !inService(f) })
+	}
+	for i, f := range frames[:min(len(frames), len(s.lines))] {
+		s.lines[i] = fmt.Sprint(path.Base(f.File), ":", f.Line)
+	}
+	return s
+}
+
+func isMinor(operation string, frames []runtime.Frame) bool {
+	below := frames[:max(slices.IndexFunc(frames, inService), 0)]
+	return operation == sqlBegin || slices.ContainsFunc(below, func(f runtime.Frame) bool {
+		return strings.HasPrefix(f.Function, modulePath+"fence.") && (operation != sqlCommit || strings.Contains(f.Function, "storeToken"))
+	})
+}
+
+// withoutHook is for a Step in a hook, which the service reaches through a library. It drops the
+// frames up to the library's entry point. If the hook calls Step through a helper, that one stays,
+// because the stack looks the same for a store's method under a retry library.
+func withoutHook(frames []runtime.Frame) []runtime.Frame {
+	library := slices.IndexFunc(frames, func(f runtime.Frame) bool { return !inService(f) })
+	if library != 1 && library != 2 {
+		return frames
+	}
+	for i := library; i < len(frames) && !inRaftlock(frames[i]); i++ {
+		if inService(frames[i]) {
+			return slices.Concat(frames[:library-1], frames[i-1:])
+		}
+	}
+	return frames
+}
+
+// inService reports whether a frame is neither of Go, nor of raftlock, nor of another dependency.
+func inService(f runtime.Frame) bool {
+	return !inRaftlock(f) && !inStandardLibrary(f.File) && !strings.Contains(f.File, "@v") && !strings.Contains(f.File, "/vendor/")
+}
+
+func inRaftlock(f runtime.Frame) bool {
+	return strings.HasPrefix(f.Function, modulePath) && !strings.HasPrefix(f.Function, modulePath+"examples/") && !strings.HasSuffix(f.File, "_test.go")
+}
+
+func inStandardLibrary(file string) bool {
+	pc := reflect.ValueOf(runtime.GC).Pointer()
+	known, _ := runtime.FuncForPC(pc).FileLine(pc)
+	if root := path.Dir(path.Dir(known)); root != "." {
+		return strings.HasPrefix(file, root+"/")
+	}
+	// With -trimpath, a file's name begins with its import path.
+	if info, ok := debug.ReadBuildInfo(); ok && strings.HasPrefix(file, info.Main.Path+"/") {
+		return false
+	}
+	first, _, _ := strings.Cut(file, "/")
+	return !strings.Contains(first, ".")
+}

@@ -1,0 +1,26 @@
+package testcluster
+
+import (
+	"runtime"
+	"testing"
+)
+
+func TestSiteNamesTheService(t *testing.T) {
+	var (
+		hook    = runtime.Frame{Function: "shop.hook", File: "example.com/shop/hook_test.go", Line: 1}
+		library = runtime.Frame{Function: "example.com/redis.Set", File: "example.com/redis@v9.0.0/redis.go", Line: 2}
+		store   = runtime.Frame{Function: "shop.save", File: "example.com/shop/store.go", Line: 3}
+		ours    = runtime.Frame{Function: modulePath + "client.Do", File: modulePath + "client/do.go", Line: 4}
+		serve   = runtime.Frame{Function: "shop.serve", File: "example.com/shop/main.go", Line: 5}
+	)
+	for want, got := range map[string]site{
+		"save (store.go:3, from main.go:5)":      siteOf("", []runtime.Frame{store, ours, serve}),
+		"Set (store.go:3, from main.go:5)":       siteOf("", []runtime.Frame{hook, library, library, store, ours, serve}),
+		"hook (hook_test.go:1, from store.go:3)": siteOf("", []runtime.Frame{hook, hook, library, store}),
+		"Exec (store.go:3)":                      siteOf(sqlExec, []runtime.Frame{ours, library, store}),
+	} {
+		if got.String() != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+}

@@ -69,6 +69,7 @@ func watchForStall(test string, inside func() []bubbled, pulse *pulse, interval 
 			return
 		case <-time.After(interval):
 		}
+		running := pulse.running.Load() // before the beat, or a slow setup would count against Run
 		if beat := pulse.now.Load(); beat != lastBeat {
 			lastBeat, looks = beat, 0
 		}
@@ -80,7 +81,7 @@ func watchForStall(test string, inside func() []bubbled, pulse *pulse, interval 
 				"Use a sql.Tx from one goroutine at a time.\n\n%s", test, now))
 		}
 		last = [2]string{last[1], now}
-		if looks >= setupLooks || looks >= runLooks && pulse.running.Load() {
+		if looks >= setupLooks || looks >= runLooks && running {
 			all = slices.DeleteFunc(all, func(g bubbled) bool { return strings.Contains(g.state, "(durable)") })
 			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n\n%s", test, causeOfStall(all), stacks(all)))
 		}

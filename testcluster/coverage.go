@@ -107,14 +107,14 @@ func scenarioOfStray(ctx context.Context) *Scenario {
 		return nil
 	}
 	s := found.(*Scenario)
-	if ctx == s.t.Context() || ctx.Value(loadKey{}) != nil && len(diagnostics.HoldsOf(ctx)) == 0 {
-		return nil
-	}
 	ofTest, known := s.ofTest.Load(ownGoroutine())
 	if !known {
 		ofTest, known = s.ofTest.Load(parentGoroutine())
 	}
-	if known && ofTest.(bool) && len(diagnostics.HoldsOf(ctx)) == 0 {
+	if !known {
+		ofTest = ctx == s.t.Context() || ctx.Value(loadKey{}) != nil
+	}
+	if ofTest.(bool) && len(diagnostics.HoldsOf(ctx)) == 0 {
 		return nil
 	}
 	return s

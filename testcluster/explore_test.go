@@ -56,13 +56,14 @@ func TestExploreChild(t *testing.T) {
 	t.Run("correct", func(t *testing.T) { testcluster.Explore(t, plantedServices["no_token"].scenario(false), opts...) })
 }
 
+// exploreInChild uses one processor, on which seeds repeat best and the race detector does not crash.
 func exploreInChild(tb testing.TB, name, seeds string, args ...string) (output string, failed bool) {
 	tb.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		tb.Fatal(err)
 	}
-	child := exec.CommandContext(tb.Context(), self, append([]string{"-test.run=^TestExploreChild$/^" + name + "$", "-test.timeout=10m"}, args...)...)
+	child := exec.CommandContext(tb.Context(), self, append([]string{"-test.run=^TestExploreChild$/^" + name + "$", "-test.cpu=1", "-test.timeout=10m"}, args...)...)
 	child.Env = append(os.Environ(), childVariable+"="+seeds)
 	out, err := child.CombinedOutput()
 	if strings.Contains(string(out), "DATA RACE") {
@@ -209,6 +210,11 @@ var misuses = map[string]struct {
 		time.Sleep(10 * time.Second)
 		return errors.New("boom")
 	}, testcluster.WithRestarts(), testcluster.WithFaults(testcluster.FaultLeaderCrash)), "before it was told to stop: boom"},
+	"test_context": {exploring(func(t *testing.T, s *testcluster.Scenario) {
+		s.Run(1, locking(func(ctx context.Context, _ int64) error {
+			return errors.Join(testcluster.Step(ctx), testcluster.Step(t.Context()))
+		}))
+	}, brief(testcluster.Strict())...), "step without a process"},
 	"unknown_driver": {running(1, func(_ context.Context, p *testcluster.Process) error {
 		_, err := p.OpenDB("oracle", "")
 		return err

@@ -85,14 +85,17 @@ func checkValues(t *testing.T, db *sql.DB) error {
 		return err
 	}
 	defer tx.Rollback()
-	for _, stmt := range []*sql.Stmt{tx.Stmt(stmt), stmt} {
+	check := func(stmt *sql.Stmt) {
 		var text, null sql.NullString
 		want := sql.NullString{String: "it's", Valid: true}
 		if err := stmt.QueryRow(want).Scan(&text, &null); err != nil || text != want || null.Valid {
 			t.Errorf("got %v, %v, %v", text, null, err)
 		}
 	}
+	check(tx.Stmt(stmt))
+	err = tx.Commit() // beside an open transaction, a slow statement would use up the run's virtual time
+	check(stmt)
 	wantErr(t, db.QueryRow("SELECT 1 WHERE 1 = 0").Scan(new(int)), sql.ErrNoRows)
 	wantText(t, db.QueryRow("SELECT missing FROM account").Err(), "missing")
-	return errors.Join(db.Ping(), tx.Commit())
+	return errors.Join(err, db.Ping())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/peers"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
@@ -110,7 +111,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		return nil, nil, err
 	}
 	n := &Node{cfg: cfg, bootstrap: start, storedTerm: found.Hard.GetTerm(), done: make(chan struct{})}
-	n.life = lifetime.New(boot.Clock, cfg.Logger.With("member", cfg.Name))
+	n.life = lifetime.New(boot.Clock, logname.With(cfg.Logger, cfg.Name).With("member", cfg.Name))
 	n.recorder = observe.New(n.life.Clock, n.life.Logger)
 	n.loop = loop.New(loop.Config{
 		Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Recorder: n.recorder,

@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
@@ -304,6 +305,7 @@ func (c *Config) setDefaults() {
 	if c.Audit == nil && c.Logger != nil {
 		c.Audit = c.Logger.With("log", "audit")
 	}
+	c.Logger = logname.With(c.Logger, c.Name) // after Audit, whose records have a fixed format
 	if len(c.Join) > 0 {
 		if c.Join = parse.List(strings.Join(c.Join, ",")); len(c.Join) == 0 {
 			c.Join = []string{""} // an empty variable: validateJoin names it

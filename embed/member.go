@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
@@ -78,7 +79,7 @@ func Open(cfg Config) (*Member, error) {
 // Start also waits for names that DNS does not know yet, and its error says which. That
 // includes the names that this member listens at, for which Open fails at once.
 func Start(ctx context.Context, cfg Config) (*Member, error) {
-	m, err := open(cfg, listenWhenResolved(ctx, cfg.Logger))
+	m, err := open(cfg, listenWhenResolved(ctx, logname.With(cfg.Logger, cfg.Name)))
 	if err != nil {
 		return nil, err
 	}

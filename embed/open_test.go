@@ -2,9 +2,12 @@ package embed_test
 
 import (
 	"context"
+	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -65,5 +68,54 @@ func TestModesBehaveAlike(t *testing.T) {
 				t.Errorf("the voters have counted %d of 20 acquires, and the interceptor has seen %d of 40 calls", counted, intercepted.Load())
 			}
 		})
+	}
+}
+
+func TestEveryLogRecordNamesItsProcess(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"fixed", "join"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			s, text, logs := newService(t, names(3)...), secret.New(), map[string]*logBook{}
+			fixed := s.adjust
+			s.adjust = func(cfg *embed.Config) {
+				logs[cfg.Name] = new(logBook)
+				cfg.Logger = slog.New(slog.NewTextHandler(logs[cfg.Name], &slog.HandlerOptions{Level: slog.LevelDebug}))
+				if mode == "fixed" {
+					fixed(cfg)
+					return
+				}
+				joining(s, text)(cfg)
+				cfg.Name, cfg.LeaveTimeout = "", time.Millisecond
+			}
+			members := s.start(names(3)...)
+			if mode == "join" {
+				s.move("n4")
+			}
+			members["n4"] = s.start("n4")["n4"] // a non-member
+			for _, m := range members {
+				m.Client().(interface{ Logger() *slog.Logger }).Logger().Info("from the client")
+			}
+			closeAll(t, members)
+			for name, m := range members {
+				wantProcess(t, logs[name], m.Name())
+			}
+		})
+	}
+}
+
+func wantProcess(t *testing.T, log *logBook, name string) {
+	t.Helper()
+	if !log.says("from the client") {
+		t.Errorf("the client of %s logs elsewhere", name)
+	}
+	for line := range strings.Lines(log.String()) {
+		want := 1
+		if strings.Contains(line, " log=audit") {
+			want = 0
+		}
+		if strings.Count(line, " process=") != want || strings.Count(line, " process="+name+"\n") != want {
+			t.Errorf("want process=%s %d times: %s", name, want, line)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -63,4 +64,13 @@ func TestLogIsBounded(t *testing.T) {
 	if r.text.Len() > 300<<10 {
 		t.Errorf("the log has %d bytes", r.text.Len())
 	}
+}
+
+func TestLogNamesTheProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := clusterhooks.Of(testcluster.New(t, 3)).LogText()
+		if lines := strings.Count(log, "\n"); lines == 0 || strings.Count(log, " process=n") != lines {
+			t.Errorf("want the attribute process once in each line:\n%s", log)
+		}
+	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
@@ -73,6 +74,7 @@ func (c *Config) setDefaults() {
 	c.Node = c.Node.WithDefaults()
 	c.Node.Snapshots = snapshots
 	c.Audit = cmp.Or(c.Audit, c.Node.Logger)
+	c.Node.Logger = logname.With(c.Node.Logger, c.Node.Name)
 }
 
 // Instance is a client, a learner or a voter. All methods may be called concurrently.
@@ -219,6 +221,7 @@ func (in *Instance) open() error {
 	if err != nil {
 		return fmt.Errorf("open data directory: %w", err)
 	}
+	logname.Set(in.cfg.Node.Logger, in.Name())
 	in.log = in.cfg.Node.Logger.With("instance", in.Name())
 	if in.tunnels, err = in.openTunnels(); err != nil {
 		return err

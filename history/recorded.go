@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -107,7 +108,9 @@ func (c *recorded) Renew(ctx context.Context, req *client.RenewRequest) (*client
 }
 
 func (c *recorded) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
-	if req == nil {
+	// A shared read only names the holder in the error of an overdue wait. It may get the answer to
+	// a read that began earlier, so it is not one of the linearizable operations.
+	if req == nil || callctx.OptionsOf(ctx).Shared {
 		return c.Client.GetLockInfo(ctx, req)
 	}
 	i := c.recorder.begin(Op{Call: Look, Client: c.name, Lock: req.LockID, Token: req.Version})

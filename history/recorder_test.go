@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -165,6 +166,38 @@ func TestRecordedClient(t *testing.T) {
 			t.Errorf("%+v", failed)
 		}
 	})
+}
+
+func TestSharedReadIsNotReportedAsStale(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		rec, reader := history.New(), &repeatingReader{Client: c.Client()}
+		cl, req := rec.Client(reader, "me"), &client.GetLockInfoRequest{LockID: "a"}
+		err := client.Do(t.Context(), cl, "a", func(ctx context.Context, _ int64) (err error) {
+			reader.answer, err = reader.Client.GetLockInfo(ctx, req)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, shared := range []bool{true, false} {
+			if _, err := cl.GetLockInfo(callctx.Options{Shared: shared}.In(t.Context()), req); err != nil {
+				t.Fatal(err)
+			}
+			if err := rec.History().Check(history.Bounds{}).Err(); (err == nil) != shared {
+				t.Errorf("after an old answer to a read with Shared=%t: %v", shared, err)
+			}
+		}
+	})
+}
+
+// repeatingReader gives every read the same answer.
+type repeatingReader struct {
+	client.Client
+	answer *client.LockInfo
+}
+
+func (r *repeatingReader) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return r.answer, nil
 }
 
 // stub answers every call with one error.

@@ -60,7 +60,7 @@ func (r *report) keepSummary(withTargets bool) string {
 		return ""
 	}
 	of := func(key string) figure { return r.figure(keepCell, func(s sample) float64 { return s.Keep[key] }) }
-	rows := [][]string{{"with Keep", "Keep", "other", "ratio", "wanted"}}
+	rows := [][]string{{"workload", "Keep", "baseline", "ratio", "wanted"}}
 	add := func(label, key string, other figure, wanted string) {
 		ratio := "-"
 		if other.median > 0 {
@@ -69,14 +69,14 @@ func (r *report) keepSummary(withTargets bool) string {
 		rows = append(rows, []string{label, of(key).String(), other.String(), ratio, wanted})
 	}
 	if r.samples[redisAlone] != nil {
-		add("one caller, one name: calls/s, to Redis", "alone"+withKeep, r.rate(redisAlone.system, redisAlone.load), "≥ 500")
+		add("1 caller, 1 lock: calls/s, compared with Redis", "alone"+withKeep, r.rate(redisAlone.system, redisAlone.load), "≥ 500")
 	}
-	add("one caller, one name: calls/s, to Do", "alone"+withKeep, of("alone"+withDo), "")
-	add("48 callers, one name, 100 µs of work: calls/s, to Do", "hot"+withKeep, of("hot"+withDo), "≥ 12")
-	add("the same: longest wait in ms, to Do", "hot"+withKeep+longestWait, of("hot"+withDo+longestWait), "≤ 1")
-	add("each call at the next instance: calls/s, to Do", "round"+withKeep, of("round"+withDo), "≥ 0.7")
-	add("256 callers, each name used once: calls/s, to Do", "once"+withKeep, of("once"+withDo), "≥ 0.8")
-	add("500 idle holds: ms of CPU a second, with Wanted to without", idleLoad+withKeep, of(idleLoad+withDo), "≤ 1.2")
+	add("1 caller, 1 lock: calls/s, compared with Do", "alone"+withKeep, of("alone"+withDo), "")
+	add("48 callers, 1 lock, 100 µs of work: calls/s, compared with Do", "hot"+withKeep, of("hot"+withDo), "≥ 12")
+	add("48 callers, 1 lock: longest wait in ms, compared with Do", "hot"+withKeep+longestWait, of("hot"+withDo+longestWait), "≤ 1")
+	add("instances take turns on 1 lock: calls/s, compared with Do", "round"+withKeep, of("round"+withDo), "≥ 0.7")
+	add("256 callers, a new lock per call: calls/s, compared with Do", "once"+withKeep, of("once"+withDo), "≥ 0.8")
+	add("500 idle holds: CPU in ms/s, with and without Wanted", idleLoad+withKeep, of(idleLoad+withDo), "≤ 1.2")
 	for i := 0; i < len(rows) && !withTargets; i++ {
 		rows[i] = rows[i][:4]
 	}

@@ -111,8 +111,8 @@ func sleepUntil(ctx context.Context, at time.Time) {
 func (r *report) overloadTable(part part) string {
 	l := r.overload(part)
 	rows := [][]string{{
-		fmt.Sprintf("%d callers for %v, deadline %v", l.workers, r.overloadFor, deadlines[l.kind]), "pairs/s", "to Redis",
-		fmt.Sprintf("to %d workers", r.headline().workers), "failed calls", "s until normal, median / longest", "holder kept its lock",
+		fmt.Sprintf("%d callers for %v, deadline %v", l.workers, r.overloadFor, deadlines[l.kind]), "pairs/s", "ratio to Redis",
+		fmt.Sprintf("ratio to %d workers", r.headline().workers), "failed calls", "recovery in s, median / longest", "holder kept its lock",
 	}}
 	for _, s := range r.systems {
 		at := cell{s.name, l}

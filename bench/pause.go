@@ -13,7 +13,7 @@ var leaderSilence = load{1, silentLeader}
 
 // silenceTable sums up the pauses of all callers in all rounds.
 func (r *report) silenceTable() string {
-	rows := [][]string{{"silent leader", "caller", "pauses", "median, s", "longest, s"}}
+	rows := [][]string{{"frozen leader", "caller", "samples", "median, s", "longest, s"}}
 	for _, s := range r.systems {
 		for _, place := range []string{atAFollower, atANonMember, atAClient} {
 			var pauses []float64

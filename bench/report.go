@@ -91,7 +91,7 @@ func (r *report) header(first string) []string {
 
 // summary is what the documentation shows. Goals and old commits appear only in the terminal.
 func (r *report) summary() string {
-	rates := [][]string{append(r.header("pairs/s, by workers"), fmt.Sprintf("CPU/pair (%d)", r.headline().workers))}
+	rates := [][]string{append(r.header("pairs/s, by number of workers"), fmt.Sprintf("CPU/pair (%d)", r.headline().workers))}
 	for _, s := range r.rated() {
 		row := []string{s.label}
 		for _, l := range r.loads() {
@@ -139,7 +139,7 @@ func (r *report) latency(at cell) string {
 }
 
 func (r *report) latencyTable() string {
-	rows := [][]string{r.header("ms a pair, p50 / p99")}
+	rows := [][]string{r.header("ms per pair, p50 / p99")}
 	for _, s := range r.rated() {
 		row := []string{s.label}
 		for _, l := range r.loads() {

@@ -2,13 +2,13 @@ package embed
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"syscall"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/dnswait"
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 )
 
 // listenFunc listens at host:port.
@@ -28,7 +28,7 @@ func listenSoon(ctx context.Context, addr string) (net.Listener, error) {
 	const tries, pause = 25, 20 * time.Millisecond
 	for try := 1; ; try++ {
 		listener, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
-		if !errors.Is(err, syscall.EADDRINUSE) || try == tries {
+		if !sockerr.Is(err, syscall.EADDRINUSE) || try == tries {
 			return listener, err
 		}
 		<-time.After(pause)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 )
 
 type dialFunc = func(context.Context, string) (net.Conn, error)
@@ -217,7 +218,7 @@ func awaitHeader(call grpc.ClientStream) error {
 // refusal explains why the acceptor did not take the stream.
 func (t *Transport) refusal(err error, link *link) error {
 	err = explain(err, link)
-	if why := link.why(); t.tls == nil && (errors.Is(why, io.EOF) || errors.Is(why, syscall.ECONNRESET)) {
+	if why := link.why(); t.tls == nil && (errors.Is(why, io.EOF) || sockerr.Is(why, syscall.ECONNRESET)) {
 		err = errors.New("the peer closed the connection (does it expect TLS?)")
 	}
 	return fmt.Errorf("open the stream: %w", err)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 )
 
 // The pause after a failed accept doubles from minPause to maxPause.
@@ -62,7 +64,7 @@ func (l *retrying) Close() error { return l.closeOnce() }
 // errors of one connection here.
 func mayPass(err error) bool {
 	errno, ok := errors.AsType[syscall.Errno](err)
-	return ok && errno != syscall.EBADF && errno != syscall.EINVAL && errno != syscall.ENOTSOCK
+	return ok && !sockerr.Is(errno, syscall.EBADF) && !sockerr.Is(errno, syscall.EINVAL) && !sockerr.Is(errno, syscall.ENOTSOCK)
 }
 
 // warn logs a failed accept, at most once a minute.

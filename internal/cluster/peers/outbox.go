@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -265,21 +266,12 @@ func (o *outbox) tell(away *absence, err error) {
 	}
 }
 
-// wsaConnRefused is Winsock's WSAECONNREFUSED. No other system has an error of this number.
-const wsaConnRefused = syscall.Errno(10061)
-
-// isConnRefused reports whether nobody listens at a dialled address. On Windows, no socket
-// returns syscall.ECONNREFUSED, but a user's transport may.
-func isConnRefused(err error) bool {
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, wsaConnRefused)
-}
-
 // connect opens a stream and shakes hands.
 func (o *outbox) connect(ctx context.Context) (Stream, error) {
 	o.empty(true)
 	begun := o.peers.life.Clock.Now()
 	stream, answer, err := o.peers.greet(ctx, o.name, o.why)
-	if isConnRefused(err) && o.why == bootstrap.SendsRaft {
+	if sockerr.Is(err, syscall.ECONNREFUSED) && o.why == bootstrap.SendsRaft {
 		o.peers.loop.DialRefused(o.id, o.peers.life.Clock.Now().Sub(begun))
 	}
 	if err == nil && o.why == bootstrap.SendsCalls && !answer.TakesCallsApart() {

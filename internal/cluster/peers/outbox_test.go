@@ -3,14 +3,11 @@ package peers
 import (
 	"context"
 	"io"
-	"net"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -378,13 +375,4 @@ func TestOutboxOfAnEarlierAdmissionEndsLate(t *testing.T) {
 			t.Errorf("the stream is up; connected before the old outbox ends: %t, after: %t", before, after)
 		}
 	})
-}
-
-func TestRefusedConnectionIsKnownOnEachSystem(t *testing.T) {
-	const winsockTimedOut, winsockRefused = 10060, 10061
-	for errno, want := range map[syscall.Errno]bool{syscall.ECONNREFUSED: true, winsockRefused: true, syscall.ETIMEDOUT: false, winsockTimedOut: false} {
-		if got := isConnRefused(&net.OpError{Op: "dial", Err: os.NewSyscallError("connectex", errno)}); got != want {
-			t.Errorf("error %d counts as refused: %t", errno, got)
-		}
-	}
 }

@@ -1,0 +1,33 @@
+// Package sockerr recognizes socket errors on all systems.
+//
+// On Windows, constants such as syscall.EADDRINUSE exist, but sockets return Winsock's own numbers.
+package sockerr
+
+import (
+	"errors"
+	"syscall"
+)
+
+// Is reports whether err wraps errno or its Winsock equivalent.
+func Is(err error, errno syscall.Errno) bool {
+	return errors.Is(err, errno) || errors.Is(err, winsock(errno))
+}
+
+// winsock needs no build constraint, because no other system has errors with these numbers.
+func winsock(errno syscall.Errno) syscall.Errno {
+	switch errno {
+	case syscall.EBADF:
+		return 10009
+	case syscall.EINVAL:
+		return 10022
+	case syscall.ENOTSOCK:
+		return 10038
+	case syscall.EADDRINUSE:
+		return 10048
+	case syscall.ECONNRESET:
+		return 10054
+	case syscall.ECONNREFUSED:
+		return 10061
+	}
+	return errno
+}

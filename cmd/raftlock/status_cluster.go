@@ -71,6 +71,7 @@ func surveyCluster(ctx context.Context, cfg client.Config, lookup func(context.C
 	if v := verdict.Judge(witnesses...); v.Unknown == "" {
 		return v, nil
 	}
+	cfg.DialOptions = append(slices.Clip(cfg.DialOptions), grpcclient.ProxyAs(cfg.Endpoints...))
 	cfg.Endpoints = nil
 	for _, w := range witnesses {
 		if health := w.Status.Health; health != nil && health.RaftLeaderAddress != "" && len(w.Status.Members) > 0 {

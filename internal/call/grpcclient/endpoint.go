@@ -81,8 +81,10 @@ const maxReconnect = 3 * time.Second
 func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error) {
 	e := &endpoint{name: name, addr: addr}
 	target, options := "passthrough:///"+url.PathEscape(addr), dialOptions(cfg, tap)
-	if addr != name && IsDirect(name) { // gRPC would match NO_PROXY against the address, not the name
-		options = slices.Clip(append(options, grpc.WithNoProxy()))
+	if addr != name {
+		options = slices.Clip(append(options, ProxyAs(name)))
+	} else if !slices.Contains(cfg.Endpoints, name) {
+		options = slices.Clip(append(options, ProxyAs(cfg.Endpoints...)))
 	}
 	for l := range e.conns {
 		var conn *grpc.ClientConn
@@ -102,6 +104,15 @@ func newEndpoint(cfg *Config, tap *wiretap, name, addr string) (*endpoint, error
 		e.conns[l] = conn
 	}
 	return e, nil
+}
+
+// ProxyAs is the option for an address that was learned through endpoints, from DNS or from a member.
+// It bypasses the proxy if they all do. gRPC would match NO_PROXY only against the address itself.
+func ProxyAs(endpoints ...string) grpc.DialOption {
+	if slices.ContainsFunc(endpoints, func(name string) bool { return !IsDirect(name) }) {
+		return grpc.EmptyDialOption{}
+	}
+	return grpc.WithNoProxy()
 }
 
 // IsDirect reports whether the environment has no proxy for host:port.

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	. "github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -27,27 +28,70 @@ func (healthyMember) Health(context.Context, *pb.HealthRequest) (*pb.HealthRespo
 	return &pb.HealthResponse{Status: pb.HealthStatus_SERVING}, nil
 }
 
-// NO_PROXY has the name, but the client dials the addresses behind it. Go reads
-// these variables only once, so the test runs in a process of its own.
-func TestNoProxyCoversAllAddressesOfAName(t *testing.T) {
-	const direct = "direct.example"
+// behindProxy reports whether NO_PROXY is direct. If not, it runs the test in a process where it is,
+// because Go reads these variables only once.
+func behindProxy(t *testing.T, direct string) bool {
 	if os.Getenv("NO_PROXY") != direct {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(cmd.Environ(), "HTTPS_PROXY=127.0.0.1:1", "NO_PROXY="+direct)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		return
+		return false
 	}
+	return true
+}
+
+func serveOnLoopback(t *testing.T, member pb.RaftLockServer) (port string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer()
-	pb.RegisterRaftLockServer(server, healthyMember{})
+	pb.RegisterRaftLockServer(server, member)
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
-	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	_, port, _ = net.SplitHostPort(listener.Addr().String())
+	return port
+}
+
+// namesLeader is a member that counts its calls, and names the leader in each answer.
+type namesLeader struct {
+	pb.UnimplementedRaftLockServer
+	leader string
+	calls  atomic.Int32
+}
+
+func (m *namesLeader) GetLocks(ctx context.Context, _ *pb.GetLocksRequest) (*pb.GetLocksResponse, error) {
+	m.calls.Add(1)
+	return new(pb.GetLocksResponse), grpc.SetHeader(ctx, metadata.Pairs("raftlock-cluster", "1", "raftlock-leader", m.leader))
+}
+
+// Members name the leader by its IP address. 0.0.0.0 leads to the local host, but is not exempt from a proxy.
+func TestNoProxyCoversTheLeader(t *testing.T) {
+	if !behindProxy(t, "direct.example,localhost") {
+		return
+	}
+	leader := new(namesLeader)
+	follower := &namesLeader{leader: "0.0.0.0:" + serveOnLoopback(t, leader)}
+	c, err := Dial(Config{Endpoints: []string{"localhost:" + serveOnLoopback(t, follower)}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	testwait.Until(t, 30*time.Second, 10*time.Millisecond, "a call reaches the leader", func() bool {
+		_, err := c.GetLocks(t.Context(), &GetLocksRequest{})
+		return err == nil && leader.calls.Load() > 0
+	})
+}
+
+// NO_PROXY has the name, but the client dials the addresses behind it.
+func TestNoProxyCoversAllAddressesOfAName(t *testing.T) {
+	const direct = "direct.example"
+	if !behindProxy(t, direct) {
+		return
+	}
+	port := serveOnLoopback(t, healthyMember{})
 
 	// These addresses lead to the local host. Loopback addresses would never go through a proxy.
 	lookUp := func(context.Context, string) ([]string, error) { return []string{"0.0.0.0", "::"}, nil }

@@ -25,7 +25,7 @@ func operate(cmd *cobra.Command, f *connect.Flags, run func(context.Context, ope
 	if err != nil {
 		return err
 	}
-	source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+	source, err := f.Certificates(&cfg)
 	if err != nil {
 		return err
 	}

@@ -51,6 +51,9 @@ type reloading struct {
 func (r *reloading) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	r.source.CheckExpiry(time.Now()) // a client has no goroutine that would
 	secured, info, err := credentials.NewTLS(r.source.dialConfig()).ClientHandshake(ctx, authority, conn)
+	if fault := r.source.fault(); err != nil && fault != "" { // a client may have no log
+		err = fmt.Errorf("%w (the previous credentials are still in use: %s)", err, fault)
+	}
 	return secured, info, r.source.Explain(err)
 }
 

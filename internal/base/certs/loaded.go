@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
 // loaded is a value that is parsed from files. It compares their contents, because size
@@ -67,6 +69,14 @@ func parsePair(contents [][]byte) (*tls.Certificate, error) {
 	}
 	pair.Leaf = chain[0]
 	return &pair, nil
+}
+
+func parseSecret(contents [][]byte) (*tls.Config, error) {
+	keys, err := secret.Parse(string(contents[0]))
+	if err != nil {
+		return nil, err
+	}
+	return keys.TLS(), nil
 }
 
 func parseCAs(contents [][]byte) ([]*x509.Certificate, error) { return parseCertificates(contents[0]) }

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -32,6 +33,7 @@ type Source struct {
 		sync.Mutex
 		pair   loaded[*tls.Certificate]
 		cas    loaded[[]*x509.Certificate]
+		secret loaded[*tls.Config] // replaces base
 		config *tls.Config
 		expiry Expiry    // of config
 		warned time.Time // when CheckExpiry last logged
@@ -73,6 +75,22 @@ func Open(base *tls.Config, files Files, logger *slog.Logger) (*Source, error) {
 	s.mu.config = s.build()
 	s.mu.expiry = s.findExpiry()
 	return s, nil
+}
+
+// FollowSecret returns the source of a client whose certificates come from a file with the cluster
+// secret. base is from an earlier read of that file, and stays in use until another one succeeds.
+func FollowSecret(base *tls.Config, file string) *Source {
+	s := &Source{base: base.Clone(), log: slog.New(slog.DiscardHandler), reading: make(chan struct{}, 1)}
+	s.mu.secret = loaded[*tls.Config]{names: []string{file}, parse: parseSecret}
+	s.mu.config = s.build()
+	return s
+}
+
+// fault says why the current contents of a file are not in use, or returns "".
+func (s *Source) fault() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.mu.secret.fault, s.mu.pair.fault, s.mu.cas.fault)
 }
 
 // Config returns the configuration for one handshake, to listen or to dial. The caller
@@ -122,8 +140,9 @@ func (s *Source) refresh() {
 // read reads the files without holding mu. The caller has the token of reading.
 func (s *Source) read() {
 	s.mu.Lock()
-	pair, cas := s.mu.pair, s.mu.cas
+	pair, cas, secret := s.mu.pair, s.mu.cas, s.mu.secret
 	s.mu.Unlock()
+	newSecret, _ := secret.refresh() // a handshake that fails reports the fault
 	newPair, err := pair.refresh()
 	if err != nil {
 		s.log.Warn("cannot use the renewed certificate: the old one stays in use until you repair the files", "error", err)
@@ -138,8 +157,8 @@ func (s *Source) read() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.pair, s.mu.cas = pair, cas
-	if newPair || newCAs {
+	s.mu.pair, s.mu.cas, s.mu.secret = pair, cas, secret
+	if newPair || newCAs || newSecret {
 		s.mu.config = s.build()
 		s.mu.expiry = s.findExpiry()
 	}
@@ -147,7 +166,7 @@ func (s *Source) read() {
 
 // build makes a configuration from the files as they were last read. The caller has mu.
 func (s *Source) build() *tls.Config {
-	config := s.base.Clone()
+	config := cmp.Or(s.mu.secret.value, s.base).Clone()
 	if pair := s.mu.pair.value; pair != nil {
 		config.Certificates, config.GetCertificate = []tls.Certificate{*pair}, nil
 		// Without this, a client hides a certificate of a CA that the server does not

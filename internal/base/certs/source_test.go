@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
@@ -250,4 +252,37 @@ func TestFloodOfHandshakesDoesNotQueueForTheFiles(t *testing.T) {
 			t.Errorf("the log says %d times that the files hang", n)
 		}
 	})
+}
+
+func TestFollowSecretKeepsTheLastUsableSecret(t *testing.T) {
+	instance := func(text string) *certs.Source {
+		keys, err := secret.Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source, err := certs.Open(keys.TLS("127.0.0.1"), certs.Files{}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return source
+	}
+	old, next, file := secret.New(), secret.New(), filepath.Join(t.TempDir(), "secret")
+	client := certs.FollowSecret(instance(old).Config(), file)
+	for i, step := range []struct{ content, trusted, refused, says string }{
+		{"", old, next, "the secret is empty"},
+		{next, next, old, "the same secret"},
+		{old[:20], next, old, "the previous credentials are still in use"},
+	} {
+		if err := os.WriteFile(file, []byte(step.content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := handshake(t, instance(step.trusted), client); err != nil {
+			t.Errorf("step %d: %v", i, err)
+		}
+		_ = accept(t, instance(step.refused), func(conn net.Conn) { // the client's error tells
+			if _, _, err := client.Credentials(nil).ClientHandshake(t.Context(), secret.InstanceName, conn); err == nil || !strings.Contains(err.Error(), step.says) {
+				t.Errorf("step %d: the other secret gives %v, want %q", i, err, step.says)
+			}
+		})
+	}
 }

@@ -1,9 +1,11 @@
 package connect
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -28,10 +30,12 @@ type Flags struct {
 	ca, cert, key, server string
 	secretFile            string
 	timeout               time.Duration // of each call; 0 is the client's own
+	warn                  func(...any)  // prints a line to standard error; nil before Register
 }
 
 // Register adds the flags; each can come from the environment too.
 func (c *Flags) Register(cmd *cobra.Command) {
+	c.warn = cmd.PrintErrln
 	f := cmd.Flags()
 	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "`addresses` of the cluster, as host:port,...: the value of --join, or all fixed members' client addresses")
 	f.StringVar(&c.secretFile, "secret-file", "", "`file` with the cluster's secret, instead of certificates")
@@ -50,14 +54,18 @@ func (c *Flags) RegisterTimeout(cmd *cobra.Command) {
 	flags.FromEnvironment(cmd, "timeout")
 }
 
+// Timeout is how long the command waits for an answer.
+func (c *Flags) Timeout() time.Duration {
+	return cmp.Or(c.timeout, client.DefaultClientConfig().RequestTimeout)
+}
+
 // Config is a client's configuration for all endpoints.
 func (c *Flags) Config() (client.Config, error) {
 	cfg := client.DefaultClientConfig()
 	if c.timeout < 0 {
 		return client.Config{}, exit.Misuse("--timeout %v must not be negative", c.timeout)
-	} else if c.timeout > 0 {
-		cfg.RequestTimeout = c.timeout
 	}
+	cfg.RequestTimeout = c.Timeout()
 	cfg.Endpoints = parse.List(strings.Join(c.endpoints, ","))
 	if len(cfg.Endpoints) == 0 {
 		return client.Config{}, exit.Misuse("--endpoints names no member: give host:port, or several, separated by commas")
@@ -72,6 +80,9 @@ func (c *Flags) Config() (client.Config, error) {
 	if c.asksForTLS() {
 		err := c.setTLS(&cfg)
 		return cfg, err
+	}
+	if !c.insecure && c.warn != nil && os.Getenv(RemovedVariable) != "" { // now, because --wait and cron would try for long
+		c.warn("raftlock: warning:", secretRemoved)
 	}
 	for _, endpoint := range cfg.Endpoints {
 		if !c.insecure && !IsLoopback(endpoint) {
@@ -139,8 +150,8 @@ func DialAs(cfg client.Config, addr, endpoint string) (client.Client, error) {
 	if addr != endpoint && (cfg.TLS == nil || cfg.TLS.ServerName == "") {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithAuthority(endpoint))
 	}
-	if addr != endpoint && grpcclient.IsDirect(endpoint) {
-		cfg.DialOptions = append(cfg.DialOptions, grpc.WithNoProxy())
+	if addr != endpoint {
+		cfg.DialOptions = append(cfg.DialOptions, grpcclient.ProxyAs(endpoint))
 	}
 	return Dial(cfg)
 }

@@ -19,7 +19,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
-	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -65,16 +65,17 @@ func (c *Flags) ask(ctx context.Context, call memberCall) error {
 	if err != nil {
 		return err
 	}
-	secured, err := credentialsOf(&cfg)
+	secured, err := c.credentialsOf(&cfg)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
 	defer cancel()
+	options := []grpc.DialOption{grpc.WithTransportCredentials(secured), grpc.WithStatsHandler(changeTracker{}), grpcclient.ProxyAs(cfg.Endpoints...)}
 	var tried failedAttempts
 	queue := slices.Clone(cfg.Endpoints)
 	for i := 0; i < len(queue); i++ {
-		last, err := askAt(ctx, queue[i], secured, patienceAt(ctx, &cfg, i, len(queue)), call)
+		last, err := askAt(ctx, queue[i], options, patienceAt(ctx, &cfg, i, len(queue)), call)
 		if err != nil || last.said.Code() == codes.OK {
 			return err
 		}
@@ -111,8 +112,8 @@ func patienceAt(ctx context.Context, cfg *client.Config, i, turns int) time.Dura
 }
 
 // askAt makes a call at one endpoint. With a positive patience, it tests the endpoint first.
-func askAt(ctx context.Context, endpoint string, secured credentials.TransportCredentials, patience time.Duration, call memberCall) (*attempt, error) {
-	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), grpc.WithTransportCredentials(secured), grpc.WithStatsHandler(changeTracker{}))
+func askAt(ctx context.Context, endpoint string, options []grpc.DialOption, patience time.Duration, call memberCall) (*attempt, error) {
+	conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(endpoint), options...)
 	if err != nil {
 		return nil, exit.Misuse("--endpoints: %w", err)
 	}
@@ -125,11 +126,11 @@ func askAt(ctx context.Context, endpoint string, secured credentials.TransportCr
 	return callWithinLimit(ctx, conn, call), nil
 }
 
-func credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {
+func (c *Flags) credentialsOf(cfg *client.Config) (credentials.TransportCredentials, error) {
 	if cfg.TLS == nil {
 		return insecure.NewCredentials(), nil
 	}
-	source, err := certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+	source, err := c.Certificates(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
-	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
@@ -16,6 +15,11 @@ import (
 // SecretVariable has the text of the secret. It counts only if no flag or other variable says how to
 // secure the connections.
 const SecretVariable = "RAFTLOCK_SECRET"
+
+// RemovedVariable is set for a command under a lock if SecretVariable was removed from its environment.
+const RemovedVariable = "RAFTLOCK_SECRET_REMOVED"
+
+const secretRemoved = "the outer raftlock command removed RAFTLOCK_SECRET from the environment: set RAFTLOCK_SECRET_FILE instead, or pass --secret-file"
 
 // UsesSecretVariable reports whether the secret comes from SecretVariable.
 func (c *Flags) UsesSecretVariable() bool {
@@ -25,6 +29,8 @@ func (c *Flags) UsesSecretVariable() bool {
 // ReadSecret reads and checks the file of --secret-file. Without a file, it reads SecretVariable.
 func ReadSecret(file string) (text string, keys *secret.Keyring, err error) {
 	switch text = parse.Unquote(os.Getenv(SecretVariable)); {
+	case file == "" && text == "" && os.Getenv(RemovedVariable) != "":
+		return "", nil, exit.Misuse(secretRemoved)
 	case file == "" && text == "":
 		return "", nil, exit.Misuse("--secret-file is required, or the variable %s", SecretVariable)
 	case file == "":
@@ -55,7 +61,7 @@ func (c *Flags) setSecret(cfg *client.Config) error {
 		return err
 	}
 	cfg.TLS = keys.TLS()
-	source, err := certs.Open(cfg.TLS, certs.Files{}, nil) // its errors name the secret
+	source, err := c.Certificates(cfg)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,15 @@ import (
 	"github.com/raftlock/raftlock/internal/base/certs"
 )
 
+// Certificates returns the TLS source for a result of Config, or nil without TLS. It reads the secret
+// file or the certificate files again for each connection. A secret from a pipe can be read only once.
+func (c *Flags) Certificates(cfg *client.Config) (*certs.Source, error) {
+	if info, err := os.Stat(c.secretFile); err == nil && info.Mode().IsRegular() {
+		return certs.FollowSecret(cfg.TLS, c.secretFile), nil
+	}
+	return certs.Open(cfg.TLS, certs.Files(cfg.TLSFiles), nil)
+}
+
 // CheckFiles tries the files, so that an error can name the flag. The flags begin with prefix.
 func CheckFiles(prefix string, files client.TLSFiles) error {
 	err := readFiles(prefix, files)

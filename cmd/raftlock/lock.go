@@ -24,9 +24,12 @@ own token. RAFTLOCK_FLOOR is the lowest token that was valid when COMMAND starte
 
 If the lock cannot be renewed, a watchdog process terminates COMMAND's process group before
 another holder can get the lock. It sends SIGTERM, then SIGKILL after --kill-after, even if
-raftlock hangs or is killed. Processes that COMMAND leaves running are terminated in the
-same way before the lock is released. If the whole machine is suspended, the watchdog
-cannot act, and only the fencing token protects your data.
+raftlock hangs or is killed. If the whole machine is suspended, the watchdog cannot act,
+and only the fencing token protects your data.
+
+If COMMAND exits and leaves processes running, raftlock keeps the lock until they finish,
+for up to --linger. Then it terminates them and prints a warning. The exit code is still
+that of COMMAND. To start a daemon that outlives the lock, use setsid.
 
 raftlock lock connects through HTTPS_PROXY if it is set. To connect directly, list the
 members in NO_PROXY.

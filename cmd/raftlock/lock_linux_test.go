@@ -107,6 +107,7 @@ func TestLockExitCodes(t *testing.T) {
 		{"lock a --ttl 500ms -- true", exit.Usage, "too short"},
 		{"lock a --ttl 3s --kill-after 2s -- true", exit.Usage, "a third"},
 		{"lock a --kill-after -1s -- true", exit.Usage, "negative"},
+		{"lock a --linger -1s -- true", exit.Usage, "between 0s and 24h"},
 		{"lock a --try --wait 1s -- true", exit.Usage, "give one of them"},
 		{"lock a --wait 0s -- true", exit.Usage, "use --try"},
 		{"lock a --priority 5000 -- true", exit.Usage, "the cluster refuses this"},
@@ -237,7 +238,7 @@ func takeover(t *testing.T, f *fleet, lock string, m misfortune) (code int, said
 	t.Helper()
 	dir := t.TempDir()
 	args := func(name, ttl string) []string {
-		return append([]string{"lock", lock, "--ttl", ttl, "--kill-after", "500ms", "--"}, work(t, dir, name)...)
+		return append([]string{"lock", lock, "--ttl", ttl, "--kill-after", "500ms", "--linger", "0s", "--"}, work(t, dir, name)...)
 	}
 	endpoints := f.endpoints()
 	if f.way != nil {
@@ -403,7 +404,7 @@ func TestHelpListsALossAfterTheCommandsEnd(t *testing.T) {
 	t.Parallel()
 	const script = `(trap '$RAFTLOCK release a --force; exit' TERM; : >ready; while :; do sleep 0.02; done) &
 until test -e ready; do sleep 0.02; done`
-	p := newFleet(t, 1, nil).raftlock("lock", "a", "--ttl", "1h", "--kill-after", "1m", "--", "sh", "-c", script)
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--ttl", "1h", "--kill-after", "1m", "--linger", "0s", "--", "sh", "-c", script)
 	p.Dir, p.Env = t.TempDir(), append(p.Env, "RAFTLOCK="+p.Path)
 	code := p.run()
 	if help := helpOfCode(code); code != exit.Lost || !strings.Contains(help, "its children") {

@@ -255,7 +255,7 @@ func TestInterruptWhileLeftoversAreEndedEndsTheScript(t *testing.T) {
 	const script = `(trap ': >ending' TERM; : >ready; while :; do sleep 0.02; done) & until [ -e ready ]; do sleep 0.02; done; exit $0`
 	for _, line := range []string{"lock a", "once a --every 1h"} {
 		for _, code := range []string{"0", "3"} {
-			p := f.raftlock(append(strings.Fields(line), "--ttl", "1h", "--kill-after", "1m", "--", "sh", "-c", script, code)...)
+			p := f.raftlock(append(strings.Fields(line), "--ttl", "1h", "--kill-after", "1m", "--linger", "0s", "--", "sh", "-c", script, code)...)
 			p.Dir = t.TempDir()
 			p.start()
 			eventually(t, "the leftover has got SIGTERM", func() bool { return exists(filepath.Join(p.Dir, "ending")) })

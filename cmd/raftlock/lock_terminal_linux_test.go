@@ -235,7 +235,7 @@ for i in 1 2 3; do `+inner+` sh -c "kill -TSTP 0"; done; exit 5'; echo code=$?`)
 // In a script, the command may need the terminal for the first time when it cleans up.
 func TestCleanupGetsTheTerminal(t *testing.T) {
 	t.Parallel()
-	term, _ := atPrompt(t, `mkfifo ready; $RAFTLOCK lock a --kill-after 10m -- sh -c '
+	term, _ := atPrompt(t, `mkfifo ready; $RAFTLOCK lock a --linger 100ms --kill-after 10m -- sh -c '
 (trap "stty sane </dev/tty; echo cleaned; exit" TERM; echo >ready; while :; do sleep 1; done) & read x <ready'
 echo code=$?; read x; echo got=$x`)
 	term.types("sh script\n")

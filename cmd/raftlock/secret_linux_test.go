@@ -1,8 +1,10 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
@@ -25,5 +27,16 @@ func TestSecretVariableIsUsedAndNotPassedOn(t *testing.T) {
 		if p := command(args...); p.run() != 0 {
 			t.Fatalf("%q fails: %s", args, &p.err)
 		}
+	}
+	for line, want := range map[string]int{"get a": exit.NoCluster, "cert billing": exit.Usage, "get a --secret-file=$1": 0} {
+		p := command("lock", "a", "--wait=1m", "--", "sh", "-c", `"$0" `+line)
+		p.Args = append(p.Args, p.Path, file)
+		if code := p.run(); code != want || strings.Contains(p.err.String(), "removed RAFTLOCK_SECRET") != (want != 0) {
+			t.Errorf("a nested %s: exit code %d: %s", line, code, &p.err)
+		}
+	}
+	piped := command("ls", "--secret-file=/dev/stdin", "--timeout=1m")
+	if piped.Stdin = strings.NewReader(text); piped.run() != 0 {
+		t.Errorf("a secret from a pipe: %s", &piped.err)
 	}
 }

@@ -50,7 +50,7 @@ func all() []Setting {
 	return append(Member(), []Setting{
 		{Name: "secret"},
 		{Name: "endpoints"}, {Name: "tls"}, {Name: "ca", Path: true}, {Name: "cert", Path: true}, {Name: "key", Path: true}, {Name: "server-name"},
-		{Name: "timeout"}, {Name: "wait"}, {Name: "ttl"}, {Name: "priority"}, {Name: "client-id"}, {Name: "kill-after"},
+		{Name: "timeout"}, {Name: "wait"}, {Name: "ttl"}, {Name: "priority"}, {Name: "client-id"}, {Name: "kill-after"}, {Name: "linger"},
 		{Name: "lock"}, {Name: "token"}, {Name: "due"},
 	}...)
 }
@@ -78,7 +78,7 @@ func Member() []Setting {
 		{Name: "init-pause", Field: "InitPause", Usage: "with --auto-init: recovery pause, during which a new cluster grants no locks; use the longest TTL of your programs"},
 
 		{Name: "listen-peer", Field: "ListenPeer", Usage: "`address` to listen on for the other members; default: this member's in --initial-cluster"},
-		{Name: "listen-client", Field: "ListenClient", Default: "127.0.0.1:7001", Usage: "`address` to listen on for clients, host:port"},
+		{Name: "listen-client", Field: "ListenClient", Default: "127.0.0.1:7001", Usage: "`address` to listen on for clients, host:port; with --join and no certificate files, there is no default, and clients use the peer port"},
 		{Name: "advertise-client", Field: "AdvertiseClient", Usage: "`address` at which clients reach this member, if it differs from --listen-client"},
 		{Name: "listen-api", Usage: "`address` of the HTTP lock API; uses the client TLS settings and the policy"},
 		{Name: "listen-http", Usage: "`address` of the status page, /metrics and /health; uses the client TLS settings and the policy"},

@@ -32,7 +32,9 @@ const (
 	shortestTTL = time.Second
 	// usualGrace is --kill-after unless the TTL is too short for it.
 	usualGrace = 5 * time.Second
-	// noticePatience is how long a stop waits for its message to be written.
+	// longestLinger is the same as the longest --wait.
+	longestLinger = 24 * time.Hour
+	// noticePatience is how long a holder waits for its message to be written.
 	noticePatience = 500 * time.Millisecond
 	// SignalRoom is how many signals can wait. The watchdog may take ten seconds to start,
 	// and a CPU limiter sends up to a hundred SIGCONTs in each.
@@ -54,6 +56,7 @@ type Lock struct {
 	metadata flags.Metadata
 	clientID string
 	grace    time.Duration
+	linger   time.Duration
 
 	log io.Writer
 }
@@ -99,7 +102,8 @@ func (l *Lock) registerHoldFlags(cmd *cobra.Command) {
 	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; repeatable")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: host name, process ID and a random suffix")
 	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
-	flags.FromEnvironment(cmd, "ttl", "priority", "client-id", "kill-after")
+	f.DurationVar(&l.linger, "linger", 5*time.Second, "how long to keep the lock for processes that COMMAND leaves running, before terminating them; at most 24h")
+	flags.FromEnvironment(cmd, "ttl", "priority", "client-id", "kill-after", "linger")
 	l.conn.Register(cmd)
 }
 
@@ -130,6 +134,8 @@ func (l *Lock) check(cmd *cobra.Command) error {
 		return exit.Misuse("--try does not wait, --wait does: give one of them")
 	case changed("wait") && l.wait <= 0:
 		return exit.Misuse("--wait %v must be positive: to not wait at all, use --try", l.wait)
+	case l.linger < 0 || l.linger > longestLinger:
+		return exit.Misuse("--linger %v must be between 0s and 24h", l.linger)
 	case l.grace < 0:
 		return exit.Misuse("--kill-after %v must not be negative", l.grace)
 	case l.grace > l.ttl/3:
@@ -257,7 +263,13 @@ func (l *Lock) supervise(s *invocation, held holding) (supervise.Result, error) 
 	signal.Notify(resizes, ofWindow()...)
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
-	return supervise.Run(l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes))
+	result, err := supervise.Run(l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes))
+	if result.CutShort != "" {
+		briefly(func() {
+			l.say("warning: terminated processes that the command left running: %s; wait for them in the script, or raise --linger (now %v)", result.CutShort, l.linger)
+		})
+	}
+	return result, err
 }
 
 // hearForCommand asks for what the supervisor of a command hears besides the
@@ -291,20 +303,26 @@ func (l *Lock) spec(path string, held holding, w *witness, terms, signals, child
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
-		Grace: l.grace, Guard: l.guard(), Adopt: true,
+		Grace: l.grace, Guard: l.guard(), Linger: l.linger, Adopt: true,
 		Terms: terms, Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes,
 		PauseGC: pauseGC, Notice: l.notice,
 	}
 }
 
-// notice does not wait long for the log, which may be the full pipe of a stopped pager.
-// The supervisor would hang, and the lock be renewed for ever.
 func (l *Lock) notice(sentence string) {
+	briefly(func() {
+		fmt.Fprintln(l.log) // ^Z stands in its line
+		l.say("%s", sentence)
+	})
+}
+
+// briefly calls write, but does not wait long for the log, which may be the full pipe of a stopped pager.
+// The supervisor would hang, and the lock be renewed for ever.
+func briefly(write func()) {
 	said := make(chan struct{})
 	go func() {
 		defer close(said)
-		fmt.Fprintln(l.log) // ^Z stands in its line
-		l.say("%s", sentence)
+		write()
 	}()
 	select {
 	case <-said:
@@ -332,6 +350,7 @@ func (l *Lock) environment(held holding) (env []string) {
 	}
 	if l.conn.UsesSecretVariable() { // whoever has it can take the cluster apart
 		env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, connect.SecretVariable+"=") })
+		env = append(env, connect.RemovedVariable+"=1")
 	}
 	if l.due != "" {
 		env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, "RAFTLOCK_DUE=") })

@@ -66,7 +66,7 @@ func (c *child) keep(started chan<- error) {
 		if errors.Is(err, unix.EINTR) {
 			continue
 		}
-		if info.Code == cldKilled {
+		if info.Code == cldKilled || info.Code == cldDumped {
 			c.killedBy = unix.Signal(changeOf(&info).status)
 		}
 		if err != nil || info.Code != cldStopped && info.Code != cldTrapped {
@@ -138,9 +138,10 @@ func jobStops() *unix.Sigset_t {
 	return &set
 }
 
-// CLD_KILLED, CLD_TRAPPED and CLD_STOPPED, which package unix does not have.
+// CLD_KILLED, CLD_DUMPED, CLD_TRAPPED and CLD_STOPPED, which package unix does not have.
 const (
 	cldKilled  = 2
+	cldDumped  = 3
 	cldTrapped = 4
 	cldStopped = 5
 )

@@ -33,7 +33,9 @@
 // What has made itself a session of its own, as a daemon does, is left alone when
 // the command ends by itself, and ended too when the time is over.
 //
-// What the command leaves behind gets SIGTERM, and SIGKILL after Spec.Grace. There is one
+// After a normal exit, what the command leaves behind has Spec.Linger to finish. SIGHUP, SIGINT,
+// SIGQUIT and SIGTERM cancel that time, also in advance, and SIGTSTP is ignored during it.
+// Then what is left gets SIGTERM, and SIGKILL after Spec.Grace. There is one
 // exception: if the command has died of a SIGTERM that was passed on, its group gets no second one.
 // So a process that was started in that group after the signal gets only SIGKILL.
 //

@@ -21,6 +21,7 @@ type process struct {
 	state                       byte // of its first thread
 	threads                     int
 	started                     int // in ticks since boot: tells apart two processes with one pid
+	name                        string
 }
 
 // ended reports whether it only waits for its parent to take note. A process
@@ -125,11 +126,13 @@ func isShortage(err error) bool {
 // name may have anything in it.
 func parseStat(pid int, stat []byte) (p process, ok bool) {
 	const threads, started = 17, 19 // counted from the state
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	nameEnd := bytes.LastIndexByte(stat, ')')
+	fields := bytes.Fields(stat[nameEnd+1:])
 	if len(fields) <= started {
 		return process{}, false
 	}
-	p = process{pid: pid, state: fields[0][0]}
+	_, name, _ := bytes.Cut(stat[:max(nameEnd, 0)], []byte("("))
+	p = process{pid: pid, state: fields[0][0], name: string(name)}
 	for i, to := range map[int]*int{1: &p.parent, 2: &p.group, 3: &p.session, threads: &p.threads, started: &p.started} {
 		n, err := strconv.ParseInt(string(fields[i]), 10, 64)
 		if err != nil {

@@ -808,8 +808,8 @@ func TestBusyDaemonIsNotWaitedFor(t *testing.T) {
 
 func TestParseStat(t *testing.T) {
 	for stat, want := range map[string]process{
-		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55},
-		"7 (a) Z 9 9 9 (b) T 4 5 6 34816 -1 0 0 0 0 0 0 0 0 0 20 0 8 0 9 1": {7, 4, 5, 6, 'T', 8, 9},
+		"7 (sh) S 1 2 3 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 55":                 {7, 1, 2, 3, 'S', 1, 55, "sh"},
+		"7 (a) Z 9 9 9 (b) T 4 5 6 34816 -1 0 0 0 0 0 0 0 0 0 20 0 8 0 9 1": {7, 4, 5, 6, 'T', 8, 9, "a) Z 9 9 9 (b"},
 	} {
 		if p, ok := parseStat(7, []byte(stat)); !ok || p != want {
 			t.Errorf("%s: %+v %t", stat, p, ok)

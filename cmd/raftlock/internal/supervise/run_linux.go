@@ -62,6 +62,11 @@ type supervisor struct {
 	passedTerm  bool // we have passed on a SIGTERM
 	interrupted bool // see Result
 
+	signalled bool      // we have passed on a signal that asks the command to terminate
+	lingerEnd Instant   // zero until the command has exited and left processes running
+	left      []process // those that gone has last seen
+	cutShort  string    // see Result
+
 	events   <-chan unix.Signal // child's, nil when that has ended
 	due      bool               // the watchdog may have sent SIGTERM, or keepTime SIGKILL
 	stopping bool
@@ -296,6 +301,8 @@ func (s *supervisor) attend() {
 // next is when there will be something to do.
 func (s *supervisor) next() Instant {
 	switch {
+	case s.lingering(): // no signal tells of a process that becomes a daemon
+		return min(s.termAt(s.end), s.lingerEnd, Now().Add(10*pace))
 	case !s.stopping:
 		return s.termAt(s.end)
 	case !s.killed:
@@ -372,7 +379,7 @@ func (s *supervisor) look() {
 	// The command has ended; what it leaves behind must end too.
 	s.keepTime(func() { s.over = s.gone(daemons) || s.stopping && staysBlind(s.killAt) })
 	if !s.over && !s.stopping {
-		s.begin(ByItself)
+		s.linger()
 	}
 }
 
@@ -382,7 +389,7 @@ func (s *supervisor) look() {
 func (s *supervisor) gone(daemons bool) bool {
 	// Two looks at most: a family that keeps forking must not put off its signals.
 	for range 2 {
-		if len(s.family.left(daemons)) > 0 || hidesProcesses() && s.child.groupRuns() {
+		if s.left = s.family.left(daemons); len(s.left) > 0 || hidesProcesses() && s.child.groupRuns() {
 			return false
 		}
 		// A daemon that is left alone may have new orphans at every look.
@@ -406,7 +413,7 @@ func (s *supervisor) finish() (Result, error) {
 	killed := err == nil && !state.Exited()
 	had := s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
-	return Result{State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted}, cmp.Or(refused, err)
+	return Result{State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted, CutShort: s.cutShort}, cmp.Or(refused, err)
 }
 
 // takeSignals handles some signals, and those that wait behind them. It reports whether one
@@ -446,8 +453,12 @@ func continues(sig os.Signal) bool {
 // signal does what a signal to the supervisor is for: most are for the command.
 func (s *supervisor) signal(sig os.Signal) {
 	number, ok := sig.(unix.Signal)
+	if slices.Contains([]unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM}, number) {
+		s.stopLingering()
+	}
 	switch {
 	case !ok:
+	case number == unix.SIGTSTP && s.lingering(): // no event would tell of the stop, so nobody would continue them
 	case number == unix.SIGTSTP:
 		s.asked = true
 		s.pass(number)

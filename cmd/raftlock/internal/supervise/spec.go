@@ -52,6 +52,9 @@ type Spec struct {
 	// Grace is the time between SIGTERM and SIGKILL, Guard what lies between
 	// SIGKILL and the end. Neither is negative.
 	Grace, Guard time.Duration
+	// Linger is how long the processes that the command leaves running may take
+	// to finish, if it exits normally. They are supervised like the command.
+	Linger time.Duration
 
 	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
 	// the supervisor's own work needs.
@@ -108,6 +111,9 @@ type Result struct {
 	HadTerminal bool
 	// Interrupted says that a SIGINT has come before its start or after its end. It could not catch that.
 	Interrupted bool
+	// CutShort names the processes that the command left running at a normal exit, and that
+	// were terminated because Spec.Linger expired or a signal came. It is empty if there were none.
+	CutShort string
 }
 
 // Mode is one of the hidden modes of a program that calls Run.

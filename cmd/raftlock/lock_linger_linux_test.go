@@ -1,0 +1,105 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+)
+
+// leavesATask exits with $1. Its task creates "alone" after that, and "finished" once "go" exists.
+const leavesATask = `(until grep -q ') Z' /proc/$$/stat; do sleep 0.02; done; sleep 0.2; : >alone
+until [ -e go ]; do sleep 0.02; done; : >finished) & exit $1`
+
+// lingering returns when the command has exited, and its task still runs.
+func (f *fleet) lingering(code string, args ...string) *program {
+	p := f.raftlock(append(args, "--linger", "1h", "--", "sh", "-c", leavesATask, "sh", code)...)
+	p.Dir = f.t.TempDir()
+	p.start()
+	eventually(f.t, "the task outlives the command", func() bool { return exists(filepath.Join(p.Dir, "alone")) })
+	return p
+}
+
+func TestLingerKeepsTheLockUntilBackgroundWorkFinishes(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for _, args := range [][]string{{"lock", "a"}, {"once", "b", "--every=1h"}, {"cron", "c", "@every 1s", "--drain=1h"}} {
+		p := f.lingering("0", args...)
+		if f.owner(args[1]) == "" {
+			t.Errorf("%s has released the lock while the task runs", args[0])
+		}
+		if args[0] == "cron" {
+			send(t, p.Process.Pid, unix.SIGTERM)
+		}
+		touch(t, filepath.Join(p.Dir, "go"))
+		if code := p.end(); code != 0 || p.err.Len() > 0 || !exists(filepath.Join(p.Dir, "finished")) {
+			t.Errorf("%s: the task must finish in silence; exit code %d: %s", args[0], code, &p.err)
+		}
+	}
+}
+
+func TestLingerExpiresWithAWarning(t *testing.T) {
+	t.Parallel()
+	const script = `sleep 600 & until grep -q sleep /proc/$!/comm; do :; done; printf %s $!; exit 3`
+	f := newFleet(t, 1, nil)
+	for _, line := range []string{"lock a --linger 0s", "once a --every 1h --linger 100ms"} {
+		p := f.raftlock(append(strings.Fields(line), "--", "sh", "-c", script)...)
+		if code := p.run(); code != 3 || exists("/proc/"+p.out.String()) {
+			t.Errorf("%s: exit code %d, or process %s still runs", line, code, &p.out)
+		}
+		wantInOutput(t, p.err.String(), `warning: terminated .*"sleep" \(pid `+p.out.String()+`\).*--linger`)
+	}
+}
+
+func TestLingerEndsAtASignal(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for sig, want := range map[unix.Signal]int{unix.SIGTERM: 3, unix.SIGQUIT: 3, unix.SIGINT: -1} { // the task ignores the last two
+		p := f.lingering("3", "lock", "a")
+		send(t, p.Process.Pid, sig)
+		if code := p.end(); code != want || f.owner("a") != "" {
+			t.Errorf("%v: exit code %d, holder %q: %s", sig, code, f.owner("a"), &p.err)
+		}
+	}
+}
+
+func TestLingerEndsWithTheLock(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	p := f.lingering("0", "lock", "a", "--ttl", "12s")
+	f.ends("release a --force", 0, "")
+	if code := p.end(); code != exit.Lost {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}
+
+func TestLingerDoesNotDelayOtherExits(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for script, want := range map[string]int{
+		"true":                      0,
+		"sleep 600 & kill -KILL $$": 128 + 9,
+		`setsid sh -c 'while [ -d "$PWD" ]; do sleep 0.1; done' >/dev/null 2>&1 &`: 0,
+	} {
+		p := f.raftlock("lock", "a", "--linger", "1h", "--", "sh", "-c", script)
+		p.Dir = t.TempDir()
+		if code := p.run(); code != want || p.err.Len() > 0 {
+			t.Errorf("%s: exit code %d: %s", script, code, &p.err)
+		}
+		noError(t, os.Remove(p.Dir))
+	}
+}
+
+func TestLingerEndsAtCtrlC(t *testing.T) {
+	t.Parallel()
+	// Fields 5 and 8 are the task's process group, and the one that has the terminal.
+	term, _ := atPrompt(t, `(while set -- $(cat /proc/self/stat); [ $5 = $8 ]; do sleep 0.02; done; echo alone; sleep 600) &`)
+	term.types("$RAFTLOCK lock a --linger 1h -- sh script\n")
+	term.sees("alone")
+	term.types("\x03")
+	term.sees("terminated processes that the command left running")
+}

@@ -54,11 +54,13 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, locks.Close()) }()
-	info, err := g.lookUp(cmd, locks, args[0])
+	ctx, cancel := context.WithTimeout(cmd.Context(), g.Timeout())
+	defer cancel()
+	info, err := g.lookUp(ctx, cmd.ErrOrStderr(), locks, args[0])
 	if err != nil && !errors.Is(err, client.ErrLockNotFound) {
 		return connect.Explain(err)
 	}
-	history := overview.ReadHistory(cmd.Context(), locks, func(lock string) bool { return lock == args[0] })
+	history := overview.ReadHistory(ctx, locks, func(lock string) bool { return lock == args[0] })
 	history.Deadlocks = history.DeadlocksOf(args[0])
 	if err != nil {
 		return errors.Join(g.printForgotten(cmd.OutOrStdout(), args[0], history), notInTable(args[0], history))
@@ -87,16 +89,20 @@ func (g *getting) printForgotten(out io.Writer, name string, history overview.Hi
 
 // lookUp asks for a listing, which has the holders. Any holder can block listings. Then it
 // reads only the oldest holder, unless the queue is wanted.
-func (g *getting) lookUp(cmd *cobra.Command, locks client.RaftLockClient, name string) (*client.LockInfo, error) {
-	info, unlisted := locks.GetLockInfo(cmd.Context(), &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
+func (g *getting) lookUp(ctx context.Context, errOut io.Writer, locks client.RaftLockClient, name string) (*client.LockInfo, error) {
+	limit := g.Timeout()
+	if !g.waiters {
+		limit -= min(limit/3, connect.SilentAfter) // for the second read
+	}
+	listing, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	info, unlisted := locks.GetLockInfo(listing, &client.GetLockInfoRequest{LockID: name, IncludeWaiters: true})
 	if g.waiters || !mayBeBlocked(unlisted) {
 		return info, unlisted
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), connect.SilentAfter) // an outage must not take --timeout twice
-	defer cancel()
 	info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
 	if err == nil && info.OwnerID != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: if the lock is shared, its holders cannot be listed now: %s\n", connect.Reason(unlisted))
+		fmt.Fprintf(errOut, "raftlock: if the lock is shared, its holders cannot be listed now: %s\n", connect.Reason(unlisted))
 	}
 	return info, err
 }

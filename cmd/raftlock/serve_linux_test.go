@@ -41,6 +41,33 @@ func TestServeNotifiesSystemdWhenItServes(t *testing.T) {
 	}
 }
 
+func TestServeWarnsOfAnUnusableNotifySocket(t *testing.T) {
+	t.Parallel()
+	addr, log := testport.Reserve(t), &lines{}
+	p := newProgram(t, "", []string{"serve", "--name", "n1", "--data-dir", t.TempDir(), "--standalone", "--listen-client", addr})
+	p.Stderr, p.Env = log, append(p.Env, "NOTIFY_SOCKET="+t.TempDir()+"/missing")
+	p.start()
+	eventually(t, "the warning", func() bool { return strings.Contains(log.String(), `WARN msg="cannot report readiness`) })
+	wantRun(t, 0, "no locks", "ls", "--endpoints", addr, "--timeout=1m")
+}
+
+func TestServeNamesItsProcessInEachRecord(t *testing.T) {
+	t.Parallel()
+	file, _ := newSecretFile(t)
+	addr, log := testport.Reserve(t), &lines{}
+	p := newProgram(t, "", []string{"serve", "--name", "n1", "--data-dir", t.TempDir(), "--join", addr, "--secret-file", file, "--listen-health=127.0.0.1:0", "--log-level=debug"})
+	p.Stderr, p.Env = log, append(p.Env, "RAFTLOCK_JION=typo")
+	p.start()
+	wantRun(t, 0, "", "init", "--expect=1", "--pause=0s", "--timeout=2m", "--endpoints", addr, "--secret-file", file)
+	eventually(t, "a record of the command", func() bool { return strings.Contains(log.String(), "listening for HTTP") })
+	for line := range strings.Lines(log.String()) {
+		isRecord := strings.HasPrefix(line, "time=") && strings.HasSuffix(line, "\n") && !strings.Contains(line, " log=audit")
+		if isRecord && (strings.Count(line, " process=") != 1 || !strings.Contains(line, " process=n1")) {
+			t.Errorf("want process=n1 once in %s", line)
+		}
+	}
+}
+
 // A variable that no flag reads would be ignored in silence.
 func TestDeploymentsSetVariablesThatExist(t *testing.T) {
 	var help strings.Builder

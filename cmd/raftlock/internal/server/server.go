@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/httpserver"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/dnswait"
+	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/internal/base/settings"
 )
@@ -44,6 +45,7 @@ func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 	if cfg.Logger, err = newLogger(errOut, s.logFormat, s.level); err != nil {
 		return cfg, err
 	}
+	cfg.Logger = logname.With(cfg.Logger, cfg.Name)
 	for _, warning := range settings.Warnings() { // first, because one may explain an error below
 		cfg.Logger.Warn(warning)
 	}
@@ -177,7 +179,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	defer stopAPI()
-	if err := announceAndWait(ctx, cmd.OutOrStdout(), m.Name(), m); err != nil {
+	if err := announceAndWait(ctx, cmd.OutOrStdout(), cfg.Logger, m); err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	if err := m.Close(); err != nil {
@@ -187,12 +189,14 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 }
 
 // announceAndWait tells when a member serves, and returns when it has ended, or should.
-func announceAndWait(ctx context.Context, out io.Writer, name string, m *embed.Member) error {
+func announceAndWait(ctx context.Context, out io.Writer, log *slog.Logger, m *embed.Member) error {
 	select {
 	case <-m.Ready():
-		_, err := fmt.Fprintf(out, "ready name=%s client=%s peer=%s\n", name, m.ClientAddr(), m.PeerAddr())
-		if err := errors.Join(err, notifyReady()); err != nil {
+		if _, err := fmt.Fprintf(out, "ready name=%s client=%s peer=%s\n", m.Name(), m.ClientAddr(), m.PeerAddr()); err != nil {
 			return err
+		}
+		if err := notifyReady(); err != nil {
+			log.Warn("cannot report readiness to systemd: check NOTIFY_SOCKET", "error", err)
 		}
 	case <-m.Done():
 	case <-ctx.Done():

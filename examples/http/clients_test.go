@@ -3,9 +3,11 @@ package http_test
 import (
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -53,7 +55,7 @@ func waitAtMembers(t *testing.T, taker []string, firstAnswers bool) {
 			}
 			_ = json.NewDecoder(r.Body).Decode(&ask) // a GET has no body
 			own, acquires := r.Header.Get("Idempotency-Key"), r.URL.Path == "/v1/acquire"
-			if acquires && key.CompareAndSwap(nil, own) || first && !firstAnswers {
+			if acquires && key.CompareAndSwap(nil, own) || first && !firstAnswers && r.URL.Path != "/v1/" { // that needs no quorum
 				<-r.Context().Done()
 				return
 			}
@@ -68,3 +70,51 @@ func waitAtMembers(t *testing.T, taker []string, firstAnswers bool) {
 	}
 	start(t, taker, "", "", member(true), member(false)).await(t, "granted")
 }
+
+// passSilentMember lists a member that hangs first. A client that waits for the end of its attempt
+// needs at least 5 s. A busy machine may be that slow too, but not every time.
+func passSilentMember(t *testing.T, taker []string, ca, cert, url string) {
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // it never accepts
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	scheme, _, _ := strings.Cut(url, ":")
+	until(t, "a grant before the first attempt times out", func() bool {
+		began := time.Now()
+		start(t, taker, ca, cert, scheme+"://"+silent.Addr().String(), url).await(t, "granted")
+		return time.Since(began) < 5*time.Second
+	})
+}
+
+// asyncTasks has more waiters than asyncio's thread pool has threads. No lock expires during the test.
+const asyncTasks = `
+import asyncio, contextlib, sys
+from raftlock import Client, LockError
+locks, count = Client(sys.argv[1:]), 0
+
+async def increment(wait=3600):
+    global count
+    async with locks.lock("cart", ttl=3600, wait=wait) as held:
+        value = count
+        await asyncio.sleep(0.001)
+        held.check()
+        count = value + 1
+
+async def main():
+    with contextlib.suppress(KeyError):
+        async with locks.lock("cart", ttl=3600):
+            with contextlib.suppress(asyncio.TimeoutError):
+                await asyncio.wait_for(increment(), 0.2)
+            with contextlib.suppress(LockError):
+                await increment(wait=0)
+            raise KeyError
+        sys.exit("the exception was swallowed")
+    await asyncio.gather(*(increment() for _ in range(40)))
+
+@locks.lock("decorated")
+def report():
+    print("counted", count)
+
+asyncio.run(main())
+report()`

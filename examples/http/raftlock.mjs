@@ -1,14 +1,18 @@
 // A raftlock client to copy into your project. It needs only Node.js 18 or later.
-import { randomUUID } from "node:crypto";
+import { randomUUID, X509Certificate } from "node:crypto";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
+import { resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { createSecureContext } from "node:tls";
 
 const ATTEMPT = 5_000; // until a request is sent again; a wait keeps its place
 const PROBE = 2_000; // in which a member must show that it still serves
 const OUTAGE = 10_000; // for how long an acquire is retried beyond its wait
+const SILENT = 1_000; // in which a member must react at all, if there are others
 const now = () => performance.now();
 
 /**
@@ -30,6 +34,43 @@ export class LockError extends Error {
   }
 }
 
+/** The names of PEM files, which are read again for each request. */
+export class TLSFiles {
+  #paths;
+  /** @type {{ca?: string, cert?: string, key?: string}} */
+  #loaded = {};
+  #fault = "";
+
+  /** @param {{ca: string, cert: string, key: string}} names */
+  constructor({ ca, cert, key }) {
+    this.#paths = [ca, cert, key].map((name) => resolve(name));
+    this.#load();
+  }
+
+  /** Returns the last usable contents of the files. */
+  options() {
+    try {
+      this.#load();
+      this.#fault = "";
+    } catch (error) {
+      // This also happens while the files are being replaced.
+      const fault = `cannot reload ${this.#paths[1]}, its key or its CA; keeping the old ones: ${error}`;
+      if (fault !== this.#fault) process.emitWarning(fault);
+      this.#fault = fault;
+    }
+    return this.#loaded;
+  }
+
+  #load() {
+    const [ca, cert, key] = this.#paths.map((path) => readFileSync(path, "utf8"));
+    if (ca === this.#loaded.ca && cert === this.#loaded.cert && key === this.#loaded.key) return;
+    if (!cert || !key) throw new Error("the certificate or key file is empty");
+    new X509Certificate(ca); // createSecureContext checks only cert and key
+    createSecureContext({ cert, key });
+    this.#loaded = { ca, cert, key };
+  }
+}
+
 export class Client {
   #urls;
   #tls;
@@ -37,7 +78,7 @@ export class Client {
 
   /**
    * @param {string[]} urls the members' API addresses
-   * @param {import("node:tls").SecureContextOptions} tls ca, cert and key
+   * @param {TLSFiles | import("node:tls").SecureContextOptions} tls the CA and your certificate
    */
   constructor(urls, tls = {}) {
     this.#urls = urls.map((url) => url.replace(/\/$/, ""));
@@ -97,9 +138,10 @@ export class Client {
     const key = randomUUID();
     const badTLS = new Set();
     let why = "no time was left";
+    let patience = this.#urls.length > 1 ? SILENT : ATTEMPT;
     for (let member = this.#member, sent = now(); sent < until; sent = now()) {
       const limit = Math.min(timeout, ATTEMPT, until - sent);
-      const { status, answer, tls, waiting } = await this.#post(this.#urls[member], verb, body, key, limit);
+      const { status, answer, tls, waiting } = await this.#post(this.#urls[member], verb, body, key, limit, patience);
       why = answer.detail;
       if (status < 500 && (verb === "acquire" || ![421, 429].includes(status))) {
         this.#member = member;
@@ -107,6 +149,7 @@ export class Client {
         return { ...answer, deadline: sent + answer.valid_for_ms };
       }
       if (tls && verb === "acquire" && badTLS.add(member).size === this.#urls.length) throw new LockError(why, 0);
+      if (!waiting && now() - sent >= patience) patience *= 2; // the network may just be slow
       if (!waiting) member = (member + 1) % this.#urls.length;
       await sleep(Math.max(0, Math.min(50, until - now())));
       // A waiter that has lost its place must not start anew.
@@ -122,8 +165,9 @@ export class Client {
    * @param {Body} body
    * @param {string} key
    * @param {number} timeout
+   * @param {number} patience for a sign of life
    */
-  async #post(url, verb, body, key, timeout) {
+  async #post(url, verb, body, key, timeout, patience) {
     const late = new AbortController();
     let waiting = false;
     const timer = setTimeout(async () => {
@@ -133,8 +177,19 @@ export class Client {
       }
       late.abort();
     }, timeout);
+    let alive = patience >= timeout;
+    const onAlive = () => {
+      alive = true;
+    };
+    const ping = setTimeout(async () => {
+      // The answer is a 404, which needs no quorum.
+      if (!alive) await this.#send(`${url}/v1/`, { signal: AbortSignal.timeout(patience) }, undefined, onAlive);
+      if (!alive) late.abort();
+    }, patience / 4);
     const headers = { "Content-Type": "application/json", "Idempotency-Key": key };
-    const result = await this.#send(`${url}/v1/${verb}`, { method: "POST", headers, signal: late.signal }, body);
+    const options = { method: "POST", headers, signal: late.signal };
+    const result = await this.#send(`${url}/v1/${verb}`, options, body, onAlive);
+    clearTimeout(ping);
     clearTimeout(timer);
     return { ...result, waiting };
   }
@@ -143,9 +198,13 @@ export class Client {
    * @param {string} url
    * @param {http.RequestOptions} options
    * @param {Body} [body]
+   * @param {() => void} onAlive is called after a TLS handshake, and when a response begins
    */
-  async #send(url, options, body) {
-    const request = (url.startsWith("https:") ? https : http).request(url, { ...this.#tls, ...options });
+  async #send(url, options, body, onAlive = () => {}) {
+    const tls = this.#tls instanceof TLSFiles ? this.#tls.options() : this.#tls;
+    const request = (url.startsWith("https:") ? https : http).request(url, { ...tls, ...options });
+    request.once("socket", (socket) => request.reusedSocket || socket.once("secureConnect", onAlive));
+    request.once("response", onAlive);
     request.on("error", () => {}); // a late error also fails the read of the body
     try {
       const [response] = await once(request.end(JSON.stringify(body)), "response");

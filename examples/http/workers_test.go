@@ -152,9 +152,23 @@ func TestLongExamples(t *testing.T) {
 		t.Run("nginx", func(t *testing.T) { waitBehindNginx(t, c) })
 		for name, taker := range takers {
 			t.Run(name+" explains TLS", func(t *testing.T) { explainTLS(t, c, taker) })
+			t.Run(name+" passes a silent member", func(t *testing.T) {
+				passSilentMember(t, taker, filepath.Join(c.dir, "proxy.ca.pem"), filepath.Join(c.dir, "proxy"), "https://"+c.apis[0])
+			})
 		}
 	})
+	t.Run("rotation", func(t *testing.T) {
+		t.Parallel()
+		rotateSecret(t, program)
+	})
+	t.Run("asyncio", func(t *testing.T) {
+		start(t, []string{"python3", "-uBc", asyncTasks}, serve(t, program, 1).urls...).await(t, "counted 40")
+	})
 	for name, taker := range takers {
+		t.Run(name+" passes a silent member", func(t *testing.T) {
+			t.Parallel()
+			passSilentMember(t, taker, "", "", serve(t, program, 1).urls[0])
+		})
 		for what, answers := range map[string]bool{" stays with a member that answers": true, " leaves a silent member": false} {
 			t.Run(name+what, func(t *testing.T) {
 				t.Parallel()

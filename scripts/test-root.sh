@@ -25,3 +25,7 @@ mkdir -p bin
 for test in "${tests[@]}"; do
 	grep -q "^--- PASS: $test " bin/root.log || { echo "$test has not run" >&2; exit 1; }
 done
+if grep -E '^ *--- SKIP: ' bin/root.log >&2; then # a test passes even if all its subtests skip
+	echo "these subtests have not run" >&2
+	exit 1
+fi

@@ -344,16 +344,16 @@ func (k workdir) log() string {
 	return string(text)
 }
 
-func shellRecipes(t *testing.T) (nightly, deploy, script string) {
+func shellRecipes(t *testing.T) (nightly, deploy, script, steps string) {
 	page, err := os.ReadFile("../../docs/guides/recipes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
-	if len(blocks) != 3 {
-		t.Fatalf("docs/guides/recipes.md has %d shell programs, and 3 have a test", len(blocks))
+	if len(blocks) != 4 {
+		t.Fatalf("docs/guides/recipes.md has %d shell programs, and 4 have a test", len(blocks))
 	}
-	return strings.TrimPrefix(blocks[0][1], "0 2 * * *"), blocks[1][1], blocks[2][1]
+	return strings.TrimPrefix(blocks[0][1], "0 2 * * *"), blocks[1][1], blocks[2][1], blocks[3][1]
 }
 
 // twice runs a line on two machines at the same time.
@@ -368,7 +368,7 @@ func (k workdir) twice(line string) {
 
 func TestShellRecipes(t *testing.T) {
 	t.Parallel()
-	nightly, deploy, script := shellRecipes(t)
+	nightly, deploy, script, steps := shellRecipes(t)
 	k := newWorkdir(t)
 	k.twice(nightly)
 
@@ -393,7 +393,12 @@ func TestShellRecipes(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.twice("sh script")
-	want := regexp.MustCompile(`^\./report\n\./deploy\n(\./backup --token \d+\n\./prune --token \d+\n){2}$`)
+	// The lock must be held until the last step, and be released by it.
+	steps = strings.Replace(steps, "# Last step", "raftlock lock staging --try -- true && exit 1 #", 1)
+	if p := k.shell("set -eu\n" + steps + "wait $!"); p.run() != 0 || k.owner("staging") != "" {
+		t.Errorf("the steps end with %v: %s", p.ProcessState, &p.err)
+	}
+	want := regexp.MustCompile(`^\./report\n\./deploy\n(\./backup --token \d+\n\./prune --token \d+\n){2}\./deploy --token \d+\n$`)
 	if !want.MatchString(k.log()) {
 		t.Errorf("the programs ran like this:\n%s", k.log())
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -35,7 +36,7 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 		defer func() { err = explain(err) }()
 	}
 	within := o.req.WaitTimeout
-	a := acquisition{holdOptions: o, clock: clock.Of(c), begun: begun, pending: newPending(c, &o.req, true), patient: within != 0}
+	a := acquisition{holdOptions: o, clock: clientenv.Clock(c), begun: begun, pending: newPending(c, &o.req, true), patient: within != 0}
 	call := ctx
 	if within != 0 {
 		var cancel context.CancelFunc
@@ -176,14 +177,14 @@ func endsSoon(ctx context.Context, own clock.Clock) bool {
 // prepare is persist for a call without which there is no lock. Its error says that.
 func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
 	err := o.persist(ctx, c, begun, call)
-	passed := clock.Of(c).Now().Sub(begun)
+	passed := clientenv.Clock(c).Now().Sub(begun)
 	return o.explain(ctx, err, min(passed, cmp.Or(o.req.WaitTimeout, passed)))
 }
 
 // persist makes a call that must succeed before the work can start. With WithWait it
 // repeats the call, as take does, until that time has passed since begun.
 func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
-	own := clock.Of(c)
+	own := clientenv.Clock(c)
 	within := o.req.WaitTimeout
 	if within == 0 {
 		return call(ctx)
@@ -221,8 +222,8 @@ func asTimeout(ctx context.Context, err error) error {
 
 // warn tells of an outage that no error will end, at most once a minute.
 func (a *acquisition) warn(ctx context.Context, k *pendingAcquire, err error) {
-	if logger := loggerOf(k.client, k.report.Host()); logger != nil && a.req.WaitTimeout == 0 && ctx.Err() == nil && a.clock.Now().Sub(a.warned) >= logInterval {
+	if a.req.WaitTimeout == 0 && ctx.Err() == nil && a.clock.Now().Sub(a.warned) >= logInterval {
 		a.warned = a.clock.Now()
-		logger.WarnContext(ctx, "cannot reach the cluster; the call keeps waiting for its lock", "lock", a.req.LockID, "error", err)
+		clientenv.Logger(k.client, k.report.Host()).WarnContext(ctx, "cannot reach the cluster; the call keeps waiting for its lock", "lock", a.req.LockID, "error", err)
 	}
 }

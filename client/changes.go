@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
@@ -41,7 +42,7 @@ func Changes(ctx context.Context, c RaftLockClient, req GetLocksRequest) iter.Se
 			yield(nil, badArgument("Watch", "client", nil, "must not be nil"))
 			return
 		}
-		f := &feed{client: c, clock: clock.Of(c), req: req, trusted: req.After != 0}
+		f := &feed{client: c, clock: clientenv.Clock(c), req: req, trusted: req.After != 0}
 		f.req.Wait = cmp.Or(req.Wait, watchWait)
 		for failures := 0; ctx.Err() == nil; {
 			asked := f.clock.Now()

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
 // Do calls fn while it holds a lock. It waits in the lock's queue, and renews the lock in
@@ -148,7 +150,12 @@ func watch(work context.Context, cancel context.CancelCauseFunc, handle LockHand
 // afterWork ends something that a lock needed, in a time that is not bounded by
 // the context of the work, which may be over.
 func afterWork(ctx context.Context, c RaftLockClient, end func(context.Context) error) error {
-	ctx, cancel := clock.Of(c).Detach(ctx, releaseLimit) // not the holder's clock: a wrapper may wait for the end of ctx
+	var cancel func()
+	if own := clientenv.Clock(c); callctx.IsDirect(c) {
+		ctx, cancel = own.Detach(ctx, releaseLimit)
+	} else { // a wrapper may wait for the end of ctx, so it gets no shared timer
+		ctx, cancel = own.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
+	}
 	defer cancel()
 	return end(ctx)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -122,7 +123,7 @@ type lockHandle struct {
 }
 
 // Clock is the client's.
-func (h *lockHandle) Clock() clock.Clock { return clock.Of(h.client) }
+func (h *lockHandle) Clock() clock.Clock { return clientenv.Clock(h.client) }
 
 func (h *lockHandle) Acquire(ctx context.Context, ttl time.Duration, wait bool) error {
 	const op = "Acquire"

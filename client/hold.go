@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
@@ -162,7 +162,7 @@ func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []H
 	if err != nil {
 		return nil, err
 	}
-	return o.hold(ctx, parent, c, clock.Of(c).Now(), nil)
+	return o.hold(ctx, parent, c, clientenv.Clock(c).Now(), nil)
 }
 
 // optionsOf applies the options, checks them and fills in the defaults.
@@ -179,7 +179,7 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	case len(o.and) > 0 && o.req.Limit != 0:
 		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot go with And: the locks of a set are held alone")
 	case o.req.ClientID == "":
-		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], diagnostics.InstanceName(c))
+		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], clientenv.Instance(c))
 	}
 	o.req.TTL = o.ttl
 	return o, nil

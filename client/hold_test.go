@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -723,5 +725,22 @@ func TestCancelledCallDoesNotReadAsAnOutage(t *testing.T) {
 				t.Errorf("the error is %v", err)
 			}
 		}
+	})
+}
+
+func TestHoldBehindAWrapperHasTheNameAndClockOfItsClient(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		named := must[*client.Held](t)(client.Hold(t.Context(), wrappers.Plain{Client: c.Node(0).Client()}, "a"))
+		equal(t, "the owner names an instance", diagnostics.InstanceIn(named.Lock().OwnerID) != "", true)
+		succeeds(t, named.Release(t.Context()))
+
+		ahead := c.Client()
+		ahead.SkewRate(1e6)
+		time.Sleep(time.Minute)
+		ahead.SkewRate(0)
+		held := must[*client.Held](t)(client.Hold(t.Context(), wrappers.Plain{Client: ahead}, "b", client.WithTTL(time.Second)))
+		ahead.Cut()
+		time.Sleep(time.Second)
+		is(t, "the hold after its TTL", held.Err(), client.ErrLockLost)
 	})
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -325,7 +325,7 @@ func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
 		h := newHandle(t, through, "a")
 		equal(t, "Acquire", h.Acquire(t.Context(), 0, true), nil)
 		lock := h.Lock()
-		left := lock != nil && lock.ExpiresAt.Sub(clock.Of(h).Now()) > 10*time.Second
+		left := lock != nil && lock.ExpiresAt.Sub(clientenv.Clock(h).Now()) > 10*time.Second
 		equal(t, "held for over 10 s", left, true)
 		take(t, c.ClientOn(c.Leader()), "a")
 		equal(t, "held when another has the lock", h.IsHeld(), false)

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
-	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -46,11 +46,7 @@ func expiredAfter(loss *pb.Loss, failure error) error {
 
 // reportLoss counts a loss. With a diagnosis, it also tells the log and the cluster.
 func (l *holder) reportLoss(diagnosis *pb.Loss) {
-	if counter, ok := l.client.(metrics.LossCounter); ok {
-		counter.CountLostLock()
-	} else if l.host != nil {
-		l.host.CountLostLock()
-	}
+	clientenv.CountLostLock(l.client, l.host)
 	if diagnosis != nil && l.host != nil {
 		l.host.Reporter().Lost(l.caller, l.lockID, diagnosis)
 	}

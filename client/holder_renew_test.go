@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -399,7 +399,7 @@ func TestHoldsOfOneClientShareAnAgenda(t *testing.T) {
 		}
 		defer remote.Close()
 		for _, cl := range []client.Client{remote, c.Client()} {
-			if one, other := clock.Of(cl).Agenda(), clock.Of(cl).Agenda(); one != other {
+			if one, other := clientenv.Clock(cl).Agenda(), clientenv.Clock(cl).Agenda(); one != other {
 				t.Errorf("each hold of a %T has a timer of its own", cl)
 			}
 		}

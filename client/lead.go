@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
@@ -55,7 +55,8 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 		return badArgument("Lead", "wait", o.req.WaitTimeout, "Lead waits until its context ends; use Do with NoWait or WithWait")
 	}
 	o.req.Metadata, o.leads = markedAsLead(o.req.Metadata), true
-	candidate := candidate{options: o, client: c, clock: clock.Of(c)}
+	ctx, log := clientenv.WithLog(ctx, c)
+	candidate := candidate{options: o, client: c, log: log, clock: clientenv.Clock(c)}
 	for {
 		h, err := candidate.await(ctx)
 		if err != nil {
@@ -94,6 +95,7 @@ func workUnder(ctx context.Context, h *Held, fn func(context.Context, int64) err
 type candidate struct {
 	options *holdOptions
 	client  RaftLockClient
+	log     *clientenv.Log
 	clock   clock.Clock
 	notice  callctx.CloseNotice
 	failure error     // the last one
@@ -126,8 +128,8 @@ func (c *candidate) await(ctx context.Context) (*Held, error) {
 }
 
 func (c *candidate) warn(ctx context.Context, err error) {
-	logger, now := loggerOf(c.client), c.clock.Now()
-	if logger == nil || !c.warned.IsZero() && now.Sub(c.warned) < logInterval {
+	now := c.clock.Now()
+	if !c.warned.IsZero() && now.Sub(c.warned) < logInterval {
 		return
 	}
 	c.warned = now
@@ -135,16 +137,5 @@ func (c *candidate) warn(ctx context.Context, err error) {
 	if isTransient(err) || errors.Is(err, ErrTimeout) {
 		message = "cannot reach the cluster; this instance does not lead, and tries again"
 	}
-	logger.WarnContext(ctx, message, "lock", c.options.req.LockID, "error", err)
-}
-
-// loggerOf returns the first logger that one of the clients has, or nil. The interfaces of this
-// package cannot get another method.
-func loggerOf(clients ...any) *slog.Logger {
-	for _, c := range clients {
-		if logs, ok := c.(interface{ Logger() *slog.Logger }); ok && logs.Logger() != nil {
-			return logs.Logger()
-		}
-	}
-	return nil
+	c.log.Logger().WarnContext(ctx, message, "lock", c.options.req.LockID, "error", err)
 }

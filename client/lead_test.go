@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -433,4 +435,21 @@ func TestLeadAndWatchPauseBehindAWrapperThatClosesItsClients(t *testing.T) {
 			}})
 		})
 	}
+}
+
+// refusing fails each Acquire that its client has answered.
+type refusing struct{ client.Client }
+
+func (c refusing) Acquire(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+	res, _ := c.Client.Acquire(ctx, &client.AcquireRequest{})
+	return res, client.ErrRateLimit
+}
+
+func TestLeadLogsThroughEachKindOfClient(t *testing.T) {
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		is(t, "Lead", client.Lead(ctx, refusing{locks}, "a", nothing), client.ErrRateLimit)
+		wrappers.WantRecord(t, log, "lock=a", "rate limited")
+	})
 }

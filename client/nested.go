@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
@@ -34,8 +35,8 @@ func holderIn(ctx context.Context, lockID string) *holder {
 // itself. The caller passes the call's error through the function that is returned.
 func (l *holder) watchNested(ctx context.Context, waits bool) func(error) error {
 	warn := func() {
-		if logger := loggerOf(l.client, l.host); logger != nil && waits {
-			logger.WarnContext(ctx, "a call waits for a lock that its caller already holds; locks are not reentrant", "lock", l.lockID)
+		if waits {
+			clientenv.Logger(l.client, l.host).WarnContext(ctx, "a call waits for a lock that its caller already holds; locks are not reentrant", "lock", l.lockID)
 		}
 	}
 	timer := l.clock.AfterFunc(nestedAfter, warn)

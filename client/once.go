@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/pb"
@@ -73,7 +74,7 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 	case slices.Contains(o.and, name+doneSuffix):
 		return false, badArgument("Once", "and", name+doneSuffix, "must not be the lock that records the job's success: Once takes that itself")
 	}
-	j := &job{options: o, client: c, clock: clock.Of(c), done: name + doneSuffix, period: period, shortest: shortestPeriod}
+	j := &job{options: o, client: c, clock: clientenv.Clock(c), done: name + doneSuffix, period: period, shortest: shortestPeriod}
 	j.called = j.clock.Date()
 	return j.run(ctx, fn)
 }

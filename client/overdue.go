@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
@@ -25,7 +26,7 @@ const readAhead = 4 * retry.AnswerTime
 // count time without a leader. The caller must still be able to tell a held lock from an outage.
 // A read needs a majority, but no write. Callers of one lock share it, and an overloaded client makes none.
 func acquireInTime(ctx context.Context, c RaftLockClient, want *AcquireRequest, opts callctx.Options) (*AcquireResult, error) {
-	own := clock.Of(c)
+	own := clientenv.Clock(c)
 	left, ok := own.Left(ctx)
 	if !ok || !opts.InTime || ctx.Err() != nil {
 		return c.Acquire(opts.In(ctx), copyOf(want))

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -63,7 +63,7 @@ func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holde
 			k.Abandon()
 		}
 	}()
-	own := clock.Of(k.client)
+	own := clientenv.Clock(k.client)
 	asked := own.Mark()
 	res, failed := k.callWhileNeeded(ctx, limit)
 	if res == nil || !res.Acquired || res.Lock == nil {
@@ -74,7 +74,7 @@ func (k *pendingAcquire) acquire(ctx context.Context, limit waitLimit) (l *holde
 	k.unsure = k.unsure || failed == nil
 	host := k.report.Host()
 	won := &holder{
-		client: k.client, host: host, clock: own.SharedWith(clock.Of(host)), pending: k, caller: ctx,
+		client: k.client, host: host, clock: own.SharedWith(clientenv.Clock(host)), pending: k, caller: ctx,
 		lockID: k.req.LockID, clientID: k.req.ClientID, version: res.Lock.Version,
 	}
 	if k.won = won; failed == nil {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -32,6 +33,7 @@ func (c *remote) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*Loc
 // ctx the whole.
 func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, error) {
 	const op = "GetLocks"
+	clientenv.Reached(ctx, c)
 	if req == nil {
 		return &GetLocksResult{}, publicErrors.Of(op, c.count(op, failure.NilRequest))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -42,6 +43,7 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 	defer c.Calls.End()
 	opts := callctx.OptionsOf(ctx)
 	opts.Report.TellHost(c)
+	clientenv.Reached(ctx, c)
 	if opts.OnAcquire != nil {
 		opts.OnAcquire()
 	}
@@ -121,6 +123,7 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 }
 
 func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {
+	clientenv.Reached(ctx, c)
 	req, missing := input.Present(req)
 	answer := new(grpcclient.LockResult)
 	f := c.callLock(ctx, "Renew", cmp.Or(missing, checkIDs(req.LockID, req.ClientID)), &grpcclient.LockRequest{

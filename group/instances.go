@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
@@ -27,6 +28,7 @@ func Announce(ctx context.Context, locks client.RaftLockClient, name string, opt
 	if err != nil {
 		return err
 	}
+	ctx, p.logs = clientenv.WithLog(ctx, locks)
 	return p.announce(ctx, p.self, nil)
 }
 

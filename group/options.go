@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"strings"
@@ -14,7 +13,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
@@ -94,13 +93,14 @@ type participant struct {
 	capacity    *int
 	lists       <-chan []string
 
+	logs     *clientenv.Log // of Announce or Spread
 	warnings loglimit.Limiter
 }
 
 func newParticipant(locks client.RaftLockClient, name string, opts []Option) (*participant, error) {
 	host, _ := os.Hostname() // the suffix alone is enough
-	p := &participant{client: locks, clock: clock.Of(locks), group: name, ttl: defaultTTL, place: Balance}
-	p.self.ID = input.Printable(cmp.Or(diagnostics.InstanceName(locks), host), 64) + "-" + strings.ToLower(rand.Text()[:8])
+	p := &participant{client: locks, clock: clientenv.Clock(locks), group: name, ttl: defaultTTL, place: Balance}
+	p.self.ID = input.Printable(cmp.Or(clientenv.Instance(locks), host), 64) + "-" + strings.ToLower(rand.Text()[:8])
 	for _, opt := range opts {
 		opt(p)
 	}
@@ -160,14 +160,7 @@ func (p *participant) report(item string, err error) {
 		p.onError(item, err)
 		return
 	}
-	p.warnings.Warn(p.logger(), p.clock.Now(), "something has failed in a group", "group", p.group, "item", item, "error", err)
-}
-
-func (p *participant) logger() *slog.Logger {
-	if logs, ok := p.client.(interface{ Logger() *slog.Logger }); ok && logs.Logger() != nil {
-		return logs.Logger()
-	}
-	return slog.New(slog.DiscardHandler)
+	p.warnings.Warn(p.logs.Logger(), p.clock.Now(), "something has failed in a group", "group", p.group, "item", item, "error", err)
 }
 
 // isPermanent reports whether the same call would fail in the same way again.

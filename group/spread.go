@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
@@ -42,6 +43,7 @@ func Spread(ctx context.Context, locks client.RaftLockClient, name string, items
 	if err != nil {
 		return err
 	}
+	ctx, p.logs = clientenv.WithLog(ctx, locks)
 	s := newSpreader(p, items, work)
 	defer s.all.Wait()
 	s.life, s.fail = context.WithCancelCause(ctx)

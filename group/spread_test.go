@@ -16,6 +16,8 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/grouprecord"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -336,5 +338,20 @@ func TestLargestAnnouncementFits(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		f.spread(f.Client(), "b", sixty[:1], sticky)
 		f.running(time.Second, 1, "b")
+	})
+}
+
+func TestSpreadLogsThroughEachKindOfClient(t *testing.T) {
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, opaque := locks.(wrappers.Opaque)
+		_ = Spread(ctx, locks, "g", []string{"a"}, func(ctx context.Context, item string, _ int64) error {
+			if owner, err := Owner(ctx, locks, "g", item); err == nil && !opaque && !strings.HasPrefix(owner.ID, "web-1-") {
+				t.Errorf("the instance's ID is %q", owner.ID)
+			}
+			panic("boom")
+		})
+		wrappers.WantRecord(t, log, "item=a", "boom")
 	})
 }

@@ -243,7 +243,7 @@ func (s *spreader) review() {
 		s.plan()
 	}
 	if line := s.log.flush(waits, now); line != nil {
-		s.logger().Info("a group has rebalanced its items", append([]any{"group", s.group, "id", s.self.ID}, line...)...)
+		s.logs.Logger().Info("a group has rebalanced its items", append([]any{"group", s.group, "id", s.self.ID}, line...)...)
 	}
 }
 

@@ -3,14 +3,12 @@ package history
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strconv"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -21,20 +19,6 @@ type recorded struct {
 	recorder *Recorder
 	name     string
 	clock    clock.Clock
-}
-
-// Clock is that of the client behind it.
-func (c *recorded) Clock() clock.Clock { return c.clock }
-
-// InstanceName lets holders carry the name of the wrapped client's instance.
-func (c *recorded) InstanceName() string { return diagnostics.InstanceName(c.Client) }
-
-// Logger is that of the client behind it, if it has one.
-func (c *recorded) Logger() *slog.Logger {
-	if logs, ok := c.Client.(interface{ Logger() *slog.Logger }); ok {
-		return logs.Logger()
-	}
-	return nil
 }
 
 func (c *recorded) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {

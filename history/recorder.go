@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
 // Recorder keeps what clients do. Its methods may be called concurrently. It
@@ -32,7 +32,7 @@ func New() *Recorder { return &Recorder{start: time.Now()} }
 // directly is not recorded, and a release that is missing makes a correct
 // history look wrong.
 func (r *Recorder) Client(c client.Client, name string) client.Client {
-	return &recorded{Client: c, recorder: r, name: name, clock: clock.Of(c)}
+	return &recorded{Client: c, recorder: r, name: name, clock: clientenv.Clock(c)}
 }
 
 // Write records a write to the resource that a lock protects, under the token

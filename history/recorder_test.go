@@ -14,8 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -131,7 +131,7 @@ func TestRecordedClient(t *testing.T) {
 		cl := rec.Client(inner, "me")
 		inner.SkewRate(1e6)
 		time.Sleep(time.Second)
-		if time.Until(clock.Of(cl).Now()) < time.Second/2 {
+		if time.Until(clientenv.Clock(cl).Now()) < time.Second/2 {
 			t.Error("it has another clock")
 		}
 		res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "A", TTL: time.Minute})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -51,9 +52,15 @@ func bubble(t *testing.T, test func(l lab)) {
 	synctest.Test(t, func(t *testing.T) { test(lab{t, testcluster.New(t, 3)}) })
 }
 
-// eachKind runs a test with and without Keep.
+// eachKind runs a test with and without Keep, and behind a plain wrapper.
 func eachKind(t *testing.T, test func(l lab, p process), opts ...mutex.Option) {
 	t.Run("plain", func(t *testing.T) { bubble(t, func(l lab) { test(l, l.process(opts...)) }) })
+	t.Run("wrapped", func(t *testing.T) {
+		bubble(t, func(l lab) {
+			m := &machine{Client: l.Client()}
+			test(l, l.processOn(m, wrappers.Plain{Client: m}, opts))
+		})
+	})
 	t.Run("Keep", func(t *testing.T) {
 		bubble(t, func(l lab) { test(l, l.process(append(opts, mutex.Keep(time.Hour))...)) })
 	})
@@ -61,7 +68,11 @@ func eachKind(t *testing.T, test func(l lab, p process), opts ...mutex.Option) {
 
 func (l lab) process(opts ...mutex.Option) process {
 	m := &machine{Client: l.Client()}
-	p := process{mutex.New(m, opts...), m}
+	return l.processOn(m, m, opts)
+}
+
+func (l lab) processOn(m *machine, locks client.RaftLockClient, opts []mutex.Option) process {
+	p := process{mutex.New(locks, opts...), m}
 	l.Cleanup(func() { _ = p.Close(l.Context()) }) // the test may have left a name locked
 	return p
 }

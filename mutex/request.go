@@ -118,7 +118,7 @@ func concernsAll(err error) bool {
 // hold asks the cluster. A try that finds the lock in use fails with client.ErrLockHeld.
 func (s *Set) hold(r *request) (*client.Held, error) {
 	e := r.entry
-	_, direct := s.locks.(callctx.Releaser) // no wrapper inherits that method
+	direct := callctx.IsDirect(s.locks)
 	ctx := callctx.Options{
 		OnAcquire:  func() { r.wrapped.Store(!direct) },
 		OnAdmitted: func(load callctx.Load) { r.load.Store(&load) },

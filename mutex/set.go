@@ -12,7 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/inflight"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
 var (
@@ -56,13 +56,13 @@ type Set struct {
 // New returns a Set. Share it in your process: two sets exclude each other through the cluster.
 // Close it before you close locks.
 func New(locks client.RaftLockClient, opts ...Option) *Set {
-	s := &Set{locks: locks, clock: clock.Of(locks).Shared(), closed: make(chan struct{}), running: inflight.NewCounter()}
+	s := &Set{locks: locks, clock: clientenv.Clock(locks).Shared(), closed: make(chan struct{}), running: inflight.NewCounter()}
 	s.ttl, s.turn = 30*time.Second, 10*time.Millisecond
 	for _, opt := range opts {
 		opt(&s.options)
 	}
 	s.terms = []client.HoldOption{client.WithTTL(s.ttl), client.WithMetadata(s.metadata)}
-	s.instance = diagnostics.InstanceName(locks)
+	s.instance = clientenv.Instance(locks)
 	if s.keep > 0 {
 		s.clientID = client.NewClientID(keeperPrefix)
 	} else {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -15,9 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/metrics"
 )
 
 const scope = "github.com/raftlock/raftlock/oteltrace"
@@ -36,7 +34,7 @@ const (
 // Wrap returns a client that does what c does, and makes spans for waiting and
 // holding. Its Close closes c, and ends the spans of the locks that are still held.
 func Wrap(c client.Client, provider trace.TracerProvider) client.Client {
-	t := &traced{Client: c, tracer: provider.Tracer(scope), clock: clock.Of(c)}
+	t := &traced{Client: c, tracer: provider.Tracer(scope), clock: clientenv.Clock(c)}
 	t.mu.holds = map[int64]*hold{}
 	return t
 }
@@ -60,26 +58,8 @@ type hold struct {
 	renewals int // under way
 }
 
-// Clock lets holders count by the time of the wrapped client.
-func (t *traced) Clock() clock.Clock { return t.clock }
-
-// InstanceName lets holders carry the name of the wrapped client's instance.
-func (t *traced) InstanceName() string { return diagnostics.InstanceName(t.Client) }
-
-// Logger lets client.Lead log where the wrapped client logs.
-func (t *traced) Logger() *slog.Logger {
-	if logs, ok := t.Client.(interface{ Logger() *slog.Logger }); ok {
-		return logs.Logger()
-	}
-	return nil
-}
-
 // CountLostLock implements metrics.LossCounter.
-func (t *traced) CountLostLock() {
-	if counter, ok := t.Client.(metrics.LossCounter); ok {
-		counter.CountLostLock()
-	}
-}
+func (t *traced) CountLostLock() { clientenv.CountLostLock(t.Client, nil) }
 
 func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	if req == nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
@@ -31,7 +31,7 @@ func (s *store) setPaused(ctx context.Context, paused bool) error {
 	if err := s.read(ctx); err != nil || !paused && !s.known.IsPaused() {
 		return err
 	}
-	c := jobrecord.NewControl(jobrecord.Pause, s.known.Control(jobrecord.Pause).Serial, clock.Of(s.client).Date())
+	c := jobrecord.NewControl(jobrecord.Pause, s.known.Control(jobrecord.Pause).Serial, clientenv.Clock(s.client).Date())
 	c.Paused = paused
 	return s.saveControl(ctx, jobrecord.NewControlLock(s.job, c.Kind), c)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
@@ -40,7 +41,7 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 // expression, client.ErrInvalidTTL, client.ErrPermissionDenied, client.ErrClusterReplaced or
 // client.ErrClientClosed.
 func Run(ctx context.Context, c client.RaftLockClient, name, expression string, fn Func, opts ...Option) error {
-	j := &job{options: optionsOf(opts), client: c, name: name, fn: fn, clock: clock.Of(c), standby: newStandby(), wake: make(chan struct{}, 1)}
+	j := &job{options: optionsOf(opts), client: c, name: name, fn: fn, clock: clientenv.Clock(c), standby: newStandby(), wake: make(chan struct{}, 1)}
 	if err := j.validate(); err != nil {
 		return fmt.Errorf("job %q: %w: %w", name, client.ErrInvalidArgument, err)
 	}
@@ -48,9 +49,9 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 	if err != nil {
 		return fmt.Errorf("job %q: %w", name, err)
 	}
-	for _, warning := range times.warnings {
-		j.logger().Warn("the expression of a scheduled job may not mean what you expect", "job", name, "warning", warning)
-	}
+	ctx, j.log = clientenv.WithLog(ctx, c)
+	j.warnings = times.warnings
+	j.logWarnings(ctx)
 	j.lastDue, j.started = j.now(), j.clock.Mark()
 	j.planner = planner{times: times, catchUp: j.catchUp, upSince: j.lastDue, maxAttempts: int64(j.maxAttempts)}
 	j.store = store{client: c, job: name, ttl: recordTTL}
@@ -71,6 +72,7 @@ type job struct {
 	options
 	client  client.RaftLockClient
 	clock   clock.Clock
+	log     *clientenv.Log
 	name    string
 	fn      Func
 	planner planner
@@ -80,6 +82,7 @@ type job struct {
 	group   *group
 	wake    chan struct{} // has a value if a control may have changed
 
+	warnings  []string  // about the expression, until they are logged
 	lastDue   time.Time // where the job begins if it has no record
 	otherSeen time.Time // when the record last showed another expression
 	reported  time.Time // the last time in a record that was reported as from the future
@@ -124,6 +127,7 @@ func (j *job) step(ctx context.Context) error {
 		j.sleep(ctx, min(wait, measureEvery, j.store.renewEvery()))
 	}
 	stored, err := j.load(ctx, j.group.looks)
+	j.logWarnings(ctx)
 	switch {
 	case errors.Is(err, errNoRecord):
 		return j.queue(ctx)
@@ -140,6 +144,17 @@ func (j *job) step(ctx context.Context) error {
 		return j.sleepUntil(ctx, now, now.Add(j.store.renewEvery()))
 	}
 	return j.awaitDue(ctx, stored)
+}
+
+// logWarnings keeps the warnings until there is a logger. Behind some wrappers, only the first call finds it.
+func (j *job) logWarnings(ctx context.Context) {
+	if len(j.warnings) == 0 || !j.log.Logger().Enabled(ctx, slog.LevelWarn) {
+		return
+	}
+	for _, warning := range j.warnings {
+		j.log.Logger().Warn("the expression of a scheduled job may not mean what you expect", "job", j.name, "warning", warning)
+	}
+	j.warnings = nil
 }
 
 // awaitDue is the step of an idle job.
@@ -237,7 +252,7 @@ func (j *job) report(due time.Time, err error) {
 		j.onError(due, err)
 		return
 	}
-	switch log := j.logger(); {
+	switch log := j.log.Logger(); {
 	case !due.IsZero():
 		if p, _ := find[*PanicError](err); p != nil {
 			log = log.With("stack", string(p.Stack))
@@ -248,13 +263,6 @@ func (j *job) report(due time.Time, err error) {
 	default:
 		log.Warn("cannot use the record of a scheduled job; trying again", "job", j.name, "error", err)
 	}
-}
-
-func (j *job) logger() *slog.Logger {
-	if logs, ok := j.client.(interface{ Logger() *slog.Logger }); ok && logs.Logger() != nil {
-		return logs.Logger()
-	}
-	return slog.New(slog.DiscardHandler)
 }
 
 // now has no monotonic reading, because due times follow the wall clock.

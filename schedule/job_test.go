@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -251,4 +253,14 @@ func (f *fixture) operate(kind int, due time.Duration, l *ledger, replace func(m
 	if late := h[0].Started.Sub(h[0].Due) > 9*time.Minute; h[0].Result != Succeeded || h[1].Result != Succeeded || late != (kind == 1) {
 		f.Errorf("after operation %d, the history begins with %+v", kind, h[:2])
 	}
+}
+
+func TestJobLogsThroughEachKindOfClient(t *testing.T) {
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+		defer cancel()
+		_ = Run(ctx, locks, "report", "* */48 * * *", func(context.Context, time.Time, int64) error { panic("boom") })
+		wrappers.WantRecord(t, log, "job=report", "panic: boom")
+		wrappers.WantRecord(t, log, "job=report", "may not mean what you expect")
+	})
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
@@ -28,7 +28,7 @@ type Request struct {
 func Trigger(ctx context.Context, c client.RaftLockClient, name string, due time.Time) (*Request, error) {
 	r := &Request{client: c, job: name}
 	err := steer("run", c, name, func(s *store) error {
-		if now := clock.Of(c).Date(); due.IsZero() {
+		if now := clientenv.Clock(c).Date(); due.IsZero() {
 			due = now
 		} else if due.After(now) || due.Unix() < 0 {
 			return fmt.Errorf("%w: the due time %s must be in the past, from 1970 on", client.ErrInvalidArgument, due.Format(time.RFC3339))
@@ -51,7 +51,7 @@ func Trigger(ctx context.Context, c client.RaftLockClient, name string, due time
 // an outage, and while the job has no instance. The end of ctx does not take the request back.
 func (r *Request) Wait(ctx context.Context) error {
 	return steer("run", r.client, r.job, func(s *store) error {
-		for looks := int64(0); clock.Of(r.client).Sleep(ctx, backoff(looks, 50*time.Millisecond, time.Second)); looks++ {
+		for looks := int64(0); clientenv.Clock(r.client).Sleep(ctx, backoff(looks, 50*time.Millisecond, time.Second)); looks++ {
 			err := s.read(ctx)
 			if isPermanent(err) || errors.Is(err, errNoRecord) {
 				return err

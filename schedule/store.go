@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
@@ -90,7 +90,7 @@ func (s *store) load(ctx context.Context) (jobrecord.Record, error) {
 
 // renew calls saveCopy for a grant that has just ended, or belongs to another identity.
 func (s *store) renew(ctx context.Context, g jobrecord.Grant, saveCopy func() error) error {
-	if g.Expires.Sub(clock.Of(s.client).Now()) > s.ttl-s.renewEvery()/2 {
+	if g.Expires.Sub(clientenv.Clock(s.client).Now()) > s.ttl-s.renewEvery()/2 {
 		return nil
 	}
 	_, err := s.client.Renew(ctx, &client.RenewRequest{LockID: g.Lock, ClientID: recordOwner, Version: g.Token, NewTTL: s.ttl})

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
@@ -16,7 +16,7 @@ const watchInterval = 100 * time.Millisecond
 
 // watchControls calls wake with each job whose controls may have changed, until ctx ends.
 func watchControls(ctx context.Context, c client.RaftLockClient, jobs string, wake func(job string)) {
-	own, held := clock.Of(c), heldControls{}
+	own, held := clientenv.Clock(c), heldControls{}
 	for ; ctx.Err() == nil; own.Sleep(ctx, time.Minute) {
 		for res, err := range changesOf(ctx, c, jobrecord.ControlPattern(jobs), 0) {
 			switch {

@@ -2,11 +2,9 @@ package testcluster
 
 import (
 	"context"
-	"log/slog"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
 // pausable is the client of an instance. While that is paused, calls neither begin nor return.
@@ -17,14 +15,6 @@ type pausable struct {
 
 // Clock is the instance's, for the holders of package client.
 func (c pausable) Clock() clock.Clock { return c.process.clock }
-
-// InstanceName lets holders carry the name of the wrapped client's instance.
-func (c pausable) InstanceName() string { return diagnostics.InstanceName(c.Client) }
-
-// Logger is for client.Lead.
-func (c pausable) Logger() *slog.Logger {
-	return c.Client.(interface{ Logger() *slog.Logger }).Logger()
-}
 
 func whileRunning[Q, R any](ctx context.Context, p process, call func(context.Context, Q) (R, error), req Q) (R, error) {
 	p.stand()

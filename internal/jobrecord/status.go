@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 )
 
@@ -63,7 +63,7 @@ func List(ctx context.Context, c client.RaftLockClient, pattern string) ([]Statu
 	if err != nil {
 		return nil, err
 	}
-	list, now := make([]Status, 0, len(jobs)), clock.Of(c).Date()
+	list, now := make([]Status, 0, len(jobs)), clientenv.Clock(c).Date()
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		list = append(list, jobs[name].status(name, holders[name], now))
 	}

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
@@ -55,17 +54,14 @@ func Share(locks client.Client, name string, log *slog.Logger) SharedClient {
 	return SharedClient{locks, diagnostics.Of(locks), name, log}
 }
 
-// InstanceName is for diagnostics.InstanceName.
+// InstanceName is for package clientenv.
 func (c SharedClient) InstanceName() string { return c.name }
 
 // Close does nothing: the instance closes the client.
 func (SharedClient) Close() error { return nil }
 
-// Logger is for client.Lead.
+// Logger is for package clientenv.
 func (c SharedClient) Logger() *slog.Logger { return c.log }
-
-// Clock lets releases share the timers of the client's clock.
-func (c SharedClient) Clock() clock.Clock { return clock.Of(c.Client) }
 
 // Releases implements callctx.Releaser.
 func (c SharedClient) Releases() *callctx.Releases {

@@ -18,9 +18,9 @@ type Clock struct {
 	agenda *Agenda // nil unless the clock is shared
 }
 
-// Of is the clock that something lives by, a client or the disk of a member, so
+// Of is the clock that something lives by, a handle or the disk of a member, so
 // that who uses it counts in the same time: what its method Clock returns, and
-// package time for what has none, as whatever other modules make.
+// package time for what has none, as whatever other modules make. For a client, use clientenv.Clock.
 func Of(c any) Clock {
 	if machine, ok := c.(interface{ Clock() Clock }); ok {
 		return machine.Clock()

@@ -56,6 +56,12 @@ func (r *Releases) closingLocked() chan struct{} {
 // Releaser is a client that has Releases.
 type Releaser interface{ Releases() *Releases }
 
+// IsDirect reports whether a client is one of this module, without a wrapper. No wrapper inherits Releases.
+func IsDirect(client any) bool {
+	_, direct := client.(Releaser)
+	return direct
+}
+
 // Expect notes a release, until Done is called with the same pointer. It comes after the end of
 // work, or now if work is nil. Both do nothing on nil.
 func (r *Releases) Expect(key any, work Work) {

@@ -5,14 +5,6 @@ import (
 	"strings"
 )
 
-// InstanceName returns the name of the instance to which a client belongs, or "".
-func InstanceName(client any) string {
-	if named, ok := client.(interface{ InstanceName() string }); ok {
-		return named.InstanceName()
-	}
-	return ""
-}
-
 // maxID is how much of a ClientID a job's history stores. It also leaves room for the longest identity.
 const maxID = 100
 

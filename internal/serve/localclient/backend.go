@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
@@ -124,6 +125,7 @@ func (c *Backend) GetLockInfo(ctx context.Context, by backend.Caller, req *clien
 
 func (c *Backend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	const op = "GetLocks"
+	clientenv.Reached(ctx, c)
 	c.notifyOfClose(ctx)
 	if req == nil {
 		return &client.GetLocksResult{}, ErrorOf(op, failure.NilRequest, nil)

@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// InstanceName is for diagnostics.InstanceName.
+// InstanceName is for package clientenv.
 func (c *Backend) InstanceName() string { return c.member.cfg.Name }
 
 // Reporter implements callctx.Host.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
@@ -20,6 +21,7 @@ import (
 func (c *Backend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	opts, call := callctx.OptionsOf(ctx), ctx
 	opts.Report.TellHost(c)
+	clientenv.Reached(ctx, c)
 	if opts.OnAcquire != nil {
 		opts.OnAcquire()
 	}
@@ -106,6 +108,7 @@ func (c *Backend) Release(ctx context.Context, by backend.Caller, req *client.Re
 }
 
 func (c *Backend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	clientenv.Reached(ctx, c)
 	req, missing := input.Present(req)
 	p := proposal{Call: retry.Call{Op: retry.Renew}, missing: missing, cmd: command.Command{
 		Kind: command.Renew, Lock: req.LockID, Client: req.ClientID, Version: req.Version, TTL: command.Span(req.NewTTL),

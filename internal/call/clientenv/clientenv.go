@@ -1,0 +1,105 @@
+// Package clientenv finds what a client has beyond the public interfaces, which cannot get new
+// methods: its clock, instance name, logger and loss counter. No other package asks a client for them.
+//
+// A wrapper such as struct{ client.Client } hides those methods. So each lookup follows the embedded
+// clients from the outside in, and the first one that has an answer counts. A wrapper that does not
+// embed its client ends that search. Behind it, the client that a call has reached still gives the
+// logger and the counter.
+//
+// The module schedule/gocronlock uses Log, and may be built with a newer raftlock. Keep that API.
+package clientenv
+
+import (
+	"io"
+	"log/slog"
+	"reflect"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+)
+
+// maxDepth ends the search in a wrapper that embeds itself.
+const maxDepth = 16
+
+// Clock returns the clock in which a client tells expiry times. The default is package time.
+func Clock(client any) (own clock.Clock) {
+	search(client, func(c interface{ Clock() clock.Clock }) bool {
+		own = c.Clock()
+		return true
+	})
+	return own
+}
+
+// Instance returns the name of the instance to which a client belongs, or "".
+func Instance(client any) (name string) {
+	search(client, func(c interface{ InstanceName() string }) bool {
+		name = c.InstanceName()
+		return name != ""
+	})
+	return name
+}
+
+// Logger returns the logger of client, or else that of reached, or else one that discards.
+// reached is the client of this module that a call through client has reached, or nil.
+func Logger(client, reached any) (logger *slog.Logger) {
+	take := func(c interface{ Logger() *slog.Logger }) bool {
+		logger = c.Logger()
+		return logger != nil
+	}
+	if !search(client, take) && !search(reached, take) {
+		return slog.New(slog.DiscardHandler)
+	}
+	return logger
+}
+
+// CountLostLock tells the first metrics.LossCounter. The arguments are those of Logger.
+func CountLostLock(client, reached any) {
+	count := func(c interface{ CountLostLock() }) bool {
+		c.CountLostLock()
+		return true
+	}
+	if !search(client, count) {
+		search(reached, count)
+	}
+}
+
+// search offers each layer of a client that implements T to accept, until that returns true.
+func search[T any](client any, accept func(T) bool) bool {
+	for depth := 0; client != nil && depth < maxDepth; depth++ {
+		if c, ok := client.(T); ok && accept(c) {
+			return true
+		}
+		client = embeddedClient(reflect.ValueOf(client), maxDepth)
+	}
+	return false
+}
+
+// embeddedClient returns the value of the client interface that a struct embeds, or nil. It looks
+// through embedded structs without copying them, because their methods are promoted anyway.
+func embeddedClient(wrapper reflect.Value, depth int) any {
+	wrapper = reflect.Indirect(wrapper)
+	if wrapper.Kind() != reflect.Struct || depth == 0 {
+		return nil
+	}
+	for i := range wrapper.NumField() {
+		field := wrapper.Field(i)
+		switch {
+		case !wrapper.Type().Field(i).Anonymous || !mayHoldClient(field.Type()):
+		case field.Kind() != reflect.Interface:
+			if inner := embeddedClient(field, depth-1); inner != nil {
+				return inner
+			}
+		case field.CanInterface():
+			return field.Interface()
+		}
+	}
+	return nil
+}
+
+// mayHoldClient keeps the search from reading unrelated fields, which their owner may be changing.
+func mayHoldClient(t reflect.Type) bool {
+	if t.Kind() == reflect.Interface {
+		_, isClient := t.MethodByName("GetLockInfo")
+		return isClient
+	}
+	return t.Kind() == reflect.Struct || t.Implements(reflect.TypeFor[io.Closer]())
+}

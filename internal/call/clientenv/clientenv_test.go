@@ -1,0 +1,75 @@
+package clientenv
+
+import (
+	"io"
+	"log/slog"
+	"sync"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+)
+
+type Client interface {
+	GetLockInfo()
+	io.Closer
+}
+
+type base struct {
+	Client
+	clock  clock.Clock
+	logger *slog.Logger
+	losses int
+}
+
+func (b *base) Clock() clock.Clock   { return b.clock }
+func (b *base) InstanceName() string { return "web-1" }
+func (b *base) Logger() *slog.Logger { return b.logger }
+func (b *base) CountLostLock()       { b.losses++ }
+
+type plain struct{ Client }
+
+type guarded struct {
+	sync.Mutex
+	io.Writer
+	*plain
+}
+
+type renamed struct {
+	Client
+	name string
+}
+
+func (r renamed) InstanceName() string { return r.name }
+
+func TestLookupsFollowEmbeddedClients(t *testing.T) {
+	b := &base{clock: clock.NewWarp().Clock(), logger: slog.Default()}
+	for i, c := range []Client{b, plain{b}, &plain{plain{b}}, &guarded{Writer: io.Discard, plain: &plain{b}}, renamed{b, ""}} {
+		CountLostLock(c, b)
+		if Clock(c) != b.clock || Instance(c) != "web-1" || !Logger(c, nil).Enabled(t.Context(), slog.LevelWarn) || b.losses != i+1 {
+			t.Errorf("%T hides its client", c)
+		}
+	}
+	if got := Instance(plain{renamed{b, "own"}}); got != "own" {
+		t.Errorf("the name is %q, want that of the outer client", got)
+	}
+}
+
+func TestLookupsEndWithoutAClient(t *testing.T) {
+	cycle := new(plain)
+	cycle.Client = cycle
+	for _, c := range []any{nil, 7, plain{}, (*plain)(nil), &guarded{}, cycle} {
+		if Clock(c) != (clock.Clock{}) || Instance(c) != "" || Logger(c, nil).Enabled(t.Context(), slog.LevelError) {
+			t.Errorf("%T has an environment", c)
+		}
+	}
+}
+
+func TestLogKeepsTheFirstClientThatACallReaches(t *testing.T) {
+	ctx, outer := WithLog(t.Context(), nil)
+	ctx, inner := WithLog(ctx, nil)
+	Reached(ctx, &base{logger: slog.Default()})
+	Reached(ctx, &base{})
+	if !outer.Logger().Enabled(ctx, slog.LevelWarn) || !inner.Logger().Enabled(ctx, slog.LevelWarn) {
+		t.Error("a log has no logger")
+	}
+}

@@ -23,6 +23,8 @@ type entry struct {
 	use   *use          // nil unless a caller has the grant
 	kept  *list.Element // nil unless its grant has been idle
 
+	verifyTime time.Duration // see noteVerify
+
 	margin margin
 	busyAt time.Time // when the lock was last seen in use
 	owner  string    // who held it then; "" is this Set

@@ -43,6 +43,24 @@ func countPasses(u *use) {
 	}
 }
 
+// preferWaitingUntil moves the first caller whose wait lasts beyond t to the front, or else the one that waits longest.
+func (q *queue) preferWaitingUntil(t time.Time) {
+	var best *use
+	for at := q.Front(); at != nil; at = at.Next() {
+		u := at.Value.(*use)
+		if u.waitEnd.IsZero() || u.waitEnd.After(t) {
+			best = u
+			break
+		}
+		if best == nil || u.waitEnd.After(best.waitEnd) {
+			best = u
+		}
+	}
+	if best != nil {
+		q.MoveToFront(best.position)
+	}
+}
+
 // lastDeadline returns when the last wait ends, or zero if one has no limit.
 func (q *queue) lastDeadline() (last time.Time) {
 	for at := q.Front(); at != nil; at = at.Next() {

@@ -2,6 +2,7 @@ package mutex_test
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -401,4 +404,51 @@ func TestTryLockAsksBackFromAnotherRegion(t *testing.T) {
 			})
 		}
 	}
+}
+
+// slowRenewals makes the check of a grant that was requested for another caller take a second.
+type slowRenewals struct{ client.Client }
+
+func (c slowRenewals) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	if err := lasting(time.Second)(ctx, 0); err != nil {
+		return nil, err
+	}
+	return c.Client.Renew(ctx, req)
+}
+
+func TestTimeoutBehindAWrapperKeepsTheOrder(t *testing.T) {
+	bubble(t, func(l lab) {
+		set, release := mutex.New(slowRenewals{l.Client()}), l.holdElsewhere("a")
+		defer set.Close(l.Context())
+		time.AfterFunc(2*time.Second, release)
+		var served []int
+		var calls []<-chan error
+		// The first caller starts the request, and leaves. The second times out while it verifies the grant.
+		for i, limit := range []time.Duration{time.Second, 2500 * time.Millisecond, time.Minute, time.Minute, time.Minute} {
+			calls = append(calls, start(func() error {
+				return set.Do(l.within(limit), "a", func(context.Context, int64) error {
+					served = append(served, i)
+					return nil
+				})
+			}))
+		}
+		for _, done := range calls {
+			<-done
+		}
+		if !slices.Equal(served, []int{2, 3, 4}) {
+			l.Errorf("the callers were served in the order %v", served)
+		}
+	})
+}
+
+func TestRequestNamesItsInstanceBehindAWrapper(t *testing.T) {
+	bubble(t, func(l lab) {
+		set := mutex.New(wrappers.Plain{Client: l.Node(0).Client()})
+		defer set.Close(l.Context())
+		l.must(set.Lock(l.Context(), "a"))
+		if owner := l.look("a").OwnerID; diagnostics.InstanceIn(owner) == "" {
+			l.Errorf("the owner is %q", owner)
+		}
+		l.must(set.Unlock(l.Context(), "a"))
+	})
 }

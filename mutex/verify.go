@@ -33,17 +33,20 @@ func (s *Set) verify(ctx context.Context, u *use) error {
 	res, err := s.locks.Renew(call, &client.RenewRequest{LockID: u.entry.name, ClientID: g.clientID, Version: g.held.Token(), NewTTL: s.ttl})
 	panicked, u.foreign = false, err != nil || res == nil || !res.Renewed
 	u.verifying = s.clock.Now().Sub(asked)
-	if ctx.Err() != nil {
-		s.preferNewest(u.queue())
-	}
+	s.noteVerify(u, ctx.Err())
 	return ctx.Err()
 }
 
-// preferNewest gives the next turn to the newest caller. In a backlog, each oldest one would run out of time in verify.
-func (s *Set) preferNewest(q *queue) {
+// noteVerify learns how long verify takes. After a timeout, it gives the next turn to the first caller that has
+// twice that time left. Otherwise, in a backlog, each caller would reach the front just in time to fail.
+func (s *Set) noteVerify(u *use, ended error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if q.Len() > 0 {
-		q.MoveToFront(q.Back())
+	switch e := u.entry; ended {
+	case nil:
+		e.verifyTime = u.verifying
+	case context.DeadlineExceeded:
+		e.verifyTime = max(e.verifyTime, u.verifying)
+		u.queue().preferWaitingUntil(time.Now().Add(2 * e.verifyTime))
 	}
 }

@@ -15,6 +15,11 @@
 //   - A job has no fencing token.
 //   - A tick can run twice: with a Locker if the clocks differ too much, and with an Elector
 //     when the leader changes.
+//   - With a Locker, a tick that waits in gocron for longer than the window runs again on that
+//     scheduler. That happens under gocron.WithLimitConcurrentJobs with LimitModeWait.
+//   - With a Locker, Job.RunNow counts as a tick. A regular tick within the next window is skipped.
+//   - With an Elector, Job.RunNow and gocron.WithStartImmediately have an effect only on the leader.
+//     A tick is lost if the first election takes more than 10 s.
 //
-// If that matters, use package schedule.
+// If any of that matters, use [github.com/raftlock/raftlock/schedule.Run].
 package gocronlock

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -13,11 +12,14 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
 // ErrRepeatedTick means that a Locker got one name twice within its window, and skips the second
 // tick. Give each job its own gocron.WithName, and a window below its interval.
 var ErrRepeatedTick = errors.New("jobs share a name, or the window is too long: give each job its own gocron.WithName, and a window below its interval")
+
+var errNilClient = fmt.Errorf("%w: the client must not be nil", client.ErrInvalidArgument)
 
 // Locker lets one scheduler run each tick of a job. It skips a tick while the job still runs.
 type Locker struct {
@@ -47,7 +49,7 @@ type Locker struct {
 func NewLocker(c client.RaftLockClient, prefix string, window time.Duration, opts ...client.HoldOption) (*Locker, error) {
 	switch {
 	case c == nil:
-		return nil, fmt.Errorf("%w: the client must not be nil", client.ErrInvalidArgument)
+		return nil, errNilClient
 	case window < time.Second:
 		return nil, fmt.Errorf("%w: the window %v must be at least 1s", client.ErrInvalidArgument, window)
 	}
@@ -55,13 +57,29 @@ func NewLocker(c client.RaftLockClient, prefix string, window time.Duration, opt
 }
 
 // Lock implements gocron.Locker. It returns client.ErrLockHeld if another scheduler has
-// this tick, or still runs the job. Use gocron.AfterLockError to see other errors.
+// this tick, or still runs the job. It logs all other errors if the client has a logger, because
+// gocron drops them unless the job has a gocron.AfterLockError listener.
 func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
+	ctx, log := clientenv.WithLog(ctx, l.client)
+	repeated := l.noteTick(key)
+	held, err := l.acquire(ctx, l.prefix+key, repeated)
+	if repeated {
+		log.Logger().Warn("a gocron job loses ticks", "job", key, "error", ErrRepeatedTick)
+	}
+	if err == nil {
+		return lock{held, key, log}, nil
+	}
+	if !errors.Is(err, client.ErrLockHeld) && ctx.Err() != context.Canceled {
+		log.Logger().Warn("gocron tick skipped: cannot acquire the job's lock", "job", key, "error", err)
+	}
+	return nil, err
+}
+
+func (l *Locker) acquire(ctx context.Context, name string, repeated bool) (*client.Held, error) {
 	// A call that outlasted the window would count as a new tick.
 	ctx, cancel := context.WithTimeout(ctx, l.window/2)
 	defer cancel()
 	// The job's lock is not enough: a short run releases it before a slower clock ticks.
-	name, repeated := l.prefix+key, l.noteTick(key)
 	first, err := client.Once(ctx, l.client, name+":tick", l.window, func(context.Context, int64) error { return nil }, l.opts...)
 	if err == nil && !first {
 		err = fmt.Errorf("job %q had a tick within the last %v: %w", name, l.window, client.ErrLockHeld)
@@ -72,17 +90,13 @@ func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	held, err := client.Hold(ctx, l.client, name, l.opts...)
-	if err != nil {
-		return nil, err
-	}
-	return lock{held}, nil
+	return client.Hold(ctx, l.client, name, l.opts...)
 }
 
-// noteTick reports whether this locker has had a tick of the name within its window. It also
-// logs that, because gocron drops a locker's errors unless the job has a listener.
+// noteTick reports whether this locker has had a tick of the name within its window.
 func (l *Locker) noteTick(key string) (repeated bool) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	now := time.Now()
 	if now.Sub(l.swept) > l.window {
 		maps.DeleteFunc(l.ticks, func(_ string, tick time.Time) bool { return now.Sub(tick) >= l.window })
@@ -90,14 +104,20 @@ func (l *Locker) noteTick(key string) (repeated bool) {
 	}
 	repeated = now.Sub(l.ticks[key]) < l.window
 	l.ticks[key] = now
-	l.mu.Unlock()
-	if logs, ok := l.client.(interface{ Logger() *slog.Logger }); repeated && ok && logs.Logger() != nil {
-		logs.Logger().Warn("a gocron job loses ticks", "job", key, "error", ErrRepeatedTick)
-	}
 	return repeated
 }
 
-type lock struct{ held *client.Held }
+type lock struct {
+	held *client.Held
+	job  string
+	log  *clientenv.Log
+}
 
-// Unlock implements gocron.Lock.
-func (l lock) Unlock(ctx context.Context) error { return l.held.Release(ctx) }
+// Unlock implements gocron.Lock. gocron drops its error, too.
+func (l lock) Unlock(ctx context.Context) error {
+	err := l.held.Release(ctx)
+	if err != nil {
+		l.log.Logger().Warn("gocron job did not release its lock; if the lock was lost, runs may have overlapped", "job", l.job, "error", err)
+	}
+	return err
+}

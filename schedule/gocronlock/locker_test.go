@@ -11,6 +11,8 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -106,5 +108,23 @@ func TestLockerTellsASharedNameFromAnotherScheduler(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		}
+	})
+}
+
+func TestLockerLogsEveryErrorButAHeldLock(t *testing.T) {
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		tick := func(window time.Duration) (gocron.Lock, error) {
+			locker, _ := NewLocker(locks, "", window, client.WithMaxHold(time.Second))
+			return locker.Lock(t.Context(), "report")
+		}
+		held, err := tick(time.Minute)
+		if _, second := tick(time.Minute); err != nil || !errors.Is(second, client.ErrLockHeld) || log.String() != "" {
+			t.Fatalf("the errors are %v and %v, and the log is:\n%s", err, second, log)
+		}
+		_, _ = tick(1000 * time.Hour)
+		wrappers.WantRecord(t, log, "tick skipped", "job=report", "invalid TTL")
+		time.Sleep(2 * time.Second)
+		_ = held.Unlock(t.Context())
+		wrappers.WantRecord(t, log, "job=report", "lock lost")
 	})
 }

@@ -60,8 +60,8 @@ func (s *Scenario) checkCycle(found []*pb.Deadlock) {
 		s.cycle.Store(&waitCycle{found[0], time.Now()})
 		s.timeline.add(event{level: cycleLevel, text: "CYCLE: " + deadlock.Describe(found[0])})
 	case time.Since(cycle.since) >= deadlockAfter:
-		s.t.Errorf("testcluster: deadlock: %s. No timeout has ended it in %v. "+
-			"Take the locks in the same order everywhere, or together with client.And. Locks are not reentrant", deadlock.Describe(cycle.Deadlock), deadlockAfter)
+		s.t.Errorf("testcluster: deadlock: %s. No timeout has ended it in %v. %s",
+			deadlock.Describe(cycle.Deadlock), deadlockAfter, deadlock.Prevention(cycle.Deadlock))
 	}
 }
 

@@ -40,7 +40,7 @@ func (m *Monitor) findDeadlocks() {
 	}
 	for _, d := range fresh(found, known) {
 		if m.Publish(&pb.Event{Kind: pb.Event_DEADLOCK, Deadlock: abridged(d)}) {
-			m.logs.Warn(m.cfg.Life.Logger, now, "deadlock: holders wait for each other", "cycle", deadlock.Describe(abridged(d)), "advice", deadlock.Advice)
+			m.logs.Warn(m.cfg.Life.Logger, now, "deadlock: holders wait for each other", "cycle", deadlock.Describe(abridged(d)), "advice", deadlock.Advice(d))
 		}
 	}
 	m.mu.Lock()

@@ -167,7 +167,7 @@ func eventOf(e *pb.Event) Event {
 }
 
 func deadlockOf(d *pb.Deadlock) Deadlock {
-	shown := Deadlock{Text: "Deadlock: " + deadlock.Describe(d) + ". " + deadlock.Advice, Partial: d.Partial}
+	shown := Deadlock{Text: "Deadlock: " + deadlock.Describe(d) + ". " + deadlock.Advice(d), Partial: d.Partial}
 	for _, link := range d.Links {
 		shown.Links = append(shown.Links, Link{Lock: link.LockId, Holder: link.Holder, Token: link.Token, WaitsFor: link.WaitsFor})
 	}

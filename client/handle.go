@@ -229,6 +229,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		h.won = cmp.Or(k.won, h.won)
 		if err == nil {
 			l.eager, l.ofMock = !h.underWork, l.host == nil
+			l.manual.Store(!h.underWork)
 		}
 		if !wait || !missedGrant(err) || ctx.Err() != nil {
 			return l, err
@@ -265,6 +266,8 @@ func (h *lockHandle) Renew(ctx context.Context, newTTL time.Duration) error {
 	case l == nil:
 		return notHeldError(op)
 	}
+	l.renewing.Add(1)
+	defer l.renewing.Add(-1)
 	asked := l.clock.Mark()
 	err := l.renew(ctx, newTTL)
 	if err == nil && l.clock.SleptSince(asked) > 0 { // the lease has counted the sleep, and perhaps the answer too

@@ -52,6 +52,9 @@ type holder struct {
 	caller  context.Context                 // of the Acquire; only its values count, which may be credentials
 	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager
 
+	manual   atomic.Bool  // a handle's user has it, and decides whether to renew
+	renewing atomic.Int32 // calls of that handle's Renew
+
 	spare  atomic.Pointer[repeatedRelease]
 	hedges hedgedRenewals // of renewWhenDue
 
@@ -92,7 +95,7 @@ func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
 	}
 	l.runHooks(over)
 	if wasHeld && over != errReleased {
-		l.reportLoss(diagnosis)
+		l.reportLoss(over, diagnosis)
 	}
 	return over
 }

@@ -14,12 +14,16 @@ import (
 
 // How a holder explains a lease that has run out.
 
-// diagnose returns nil unless the process was paused or busy, or could not reach the cluster. It needs the mutex.
+// diagnose returns nil unless the process was paused or busy, could not reach the cluster, or did not try.
+// It needs the mutex.
 func (l *holder) diagnose() *pb.Loss {
 	loss, failure := &pb.Loss{Holder: l.clientID, Token: l.version}, l.mu.failure
 	switch paused := l.mu.state.Paused(); {
 	case paused > 0:
 		loss.Paused = durationpb.New(paused)
+		return loss
+	case failure == nil && l.manual.Load() && l.renewing.Load() == 0:
+		loss.NotRenewed = true
 		return loss
 	case failure == nil && l.mu.state.IsKept(): // the first attempt has no answer yet
 	case errors.Is(failure, ErrRateLimit), !isTransient(failure) && !errors.Is(failure, ErrTimeout):
@@ -45,7 +49,10 @@ func expiredAfter(loss *pb.Loss, failure error) error {
 }
 
 // reportLoss counts a loss. With a diagnosis, it also tells the log and the cluster.
-func (l *holder) reportLoss(diagnosis *pb.Loss) {
+func (l *holder) reportLoss(cause error, diagnosis *pb.Loss) {
+	if errors.Is(cause, ErrMaxHold) {
+		diagnosis = &pb.Loss{Holder: l.clientID, Token: l.version, NotRenewed: true}
+	}
 	clientenv.CountLostLock(l.client, l.host)
 	if diagnosis != nil && l.host != nil {
 		l.host.Reporter().Lost(l.caller, l.lockID, diagnosis)

@@ -642,7 +642,7 @@ func (x *NestedWait) GetWaited() *durationpb.Duration {
 	return nil
 }
 
-// Loss is a grant that its holder could not renew in time.
+// Loss is a grant that its holder did not renew in time.
 type Loss struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Holder string                 `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
@@ -650,10 +650,12 @@ type Loss struct {
 	// The holder's process was paused for at least so long.
 	Paused *durationpb.Duration `protobuf:"bytes,3,opt,name=paused,proto3" json:"paused,omitempty"`
 	// The holder's process was busy: its goroutines waited up to so long for a processor.
-	// If neither this nor paused is set, the holder could not reach the cluster.
 	SchedulingDelay *durationpb.Duration `protobuf:"bytes,4,opt,name=scheduling_delay,json=schedulingDelay,proto3" json:"scheduling_delay,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The holder was running, and did not try to renew.
+	// If none of these three reasons is set, the holder could not reach the cluster.
+	NotRenewed    bool `protobuf:"varint,5,opt,name=not_renewed,json=notRenewed,proto3" json:"not_renewed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Loss) Reset() {
@@ -712,6 +714,13 @@ func (x *Loss) GetSchedulingDelay() *durationpb.Duration {
 		return x.SchedulingDelay
 	}
 	return nil
+}
+
+func (x *Loss) GetNotRenewed() bool {
+	if x != nil {
+		return x.NotRenewed
+	}
+	return false
 }
 
 // Link is a holder of `lock_id` that waits for another lock.
@@ -844,12 +853,14 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x16\n" +
 	"\x06holder\x18\x04 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x03R\x05token\x121\n" +
-	"\x06waited\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xad\x01\n" +
+	"\x06waited\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xce\x01\n" +
 	"\x04Loss\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x121\n" +
 	"\x06paused\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06paused\x12D\n" +
-	"\x10scheduling_delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x0fschedulingDelay2\x88\x01\n" +
+	"\x10scheduling_delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x0fschedulingDelay\x12\x1f\n" +
+	"\vnot_renewed\x18\x05 \x01(\bR\n" +
+	"notRenewed2\x88\x01\n" +
 	"\vDiagnostics\x12<\n" +
 	"\n" +
 	"GetHistory\x12\x1b.raftlock.GetHistoryRequest\x1a\x11.raftlock.History\x12;\n" +

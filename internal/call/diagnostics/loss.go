@@ -9,6 +9,9 @@ import (
 
 // Explain says why a holder could not renew. The holder's error and the cluster's event use the same words.
 func Explain(loss *pb.Loss) string {
+	if loss.GetNotRenewed() {
+		return "the holder was running, but did not renew the lock: its work outlasted the TTL or the maximum hold time"
+	}
 	if delay := loss.GetSchedulingDelay(); delay != nil {
 		return fmt.Sprintf("the holder's host was busy: its goroutines waited up to %v for a processor (package pace prevents that)", delay.AsDuration().Truncate(10*time.Millisecond))
 	}

@@ -24,6 +24,7 @@ const keptLosses = 500
 
 const (
 	silentHolder = "the holder stopped renewing, and has not said why: it may have crashed, or still be paused or cut off"
+	beforeStart  = "the reason is unknown: the lock expired before this member started"
 	absentHolder = "the lock was granted to a caller that had disconnected"
 )
 
@@ -31,6 +32,8 @@ const (
 type history struct {
 	sync.Mutex
 	since      int64 // µs
+	started    int64 // µs; of the time before, the member knows only what its log has
+	replayed   bool  // the log had calls from that time
 	contention contention
 	events     [len(keptEvents)][]*pb.Event // by kind, the oldest first
 	ofGroups   []*pb.Event                  // their expiries, with the same limit
@@ -46,6 +49,7 @@ func (r *Recorder) Applied(e *command.Entry, out *fsm.Outcome) {
 	h.Lock()
 	defer h.Unlock()
 	h.since = min(h.since, e.Wall)
+	h.replayed = h.replayed || e.Wall < h.started && len(e.Commands) > 0
 	h.contention.note(e.Wall, out)
 	for i := 0; out.Expired > 0 && i < len(out.Ends); i++ {
 		if end := &out.Ends[i]; isLoss(end) {
@@ -58,6 +62,8 @@ func (h *history) addExpiry(now int64, end *fsm.End) {
 	event := &pb.Event{Kind: pb.Event_EXPIRY, Time: timestamppb.New(time.UnixMicro(now)), LockId: end.Lock, Holder: end.Owner, Token: end.Token, Reason: silentHolder}
 	if end.Unclaimed {
 		event.Reason = absentHolder
+	} else if now < h.started {
+		event.Reason = beforeStart
 	}
 	if i := slices.IndexFunc(h.early, func(loss *pb.Loss) bool { return explains(loss, event) }); i >= 0 {
 		event.Reason = diagnostics.Explain(h.early[i])
@@ -136,6 +142,10 @@ func (r *Recorder) History() *pb.History {
 	answer := &pb.History{
 		Since: timestamppb.New(time.UnixMicro(max(h.since, hourBegins.UnixMicro()))), Until: timestamppb.New(now),
 		Contended: h.contention.top(now.UnixMicro()),
+	}
+	if started := time.UnixMicro(h.started); h.replayed && answer.Since.AsTime().Before(started) {
+		answer.Notes = []string{"The member that keeps this history started at " + started.UTC().Format("15:04:05 MST") +
+			". Earlier deadlocks, forced releases, leader changes and reasons for expiries are missing."}
 	}
 	for _, e := range slices.Backward(slices.Concat(h.ofGroups, slices.Concat(h.events[:]...))) {
 		answer.Events = append(answer.Events, proto.CloneOf(e))

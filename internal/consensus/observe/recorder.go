@@ -40,7 +40,8 @@ const (
 // New returns a recorder whose counts are all zero.
 func New(c clock.Clock, logger *slog.Logger) *Recorder {
 	r := &Recorder{clock: c, logger: logger}
-	r.history.since = c.Now().UnixMicro()
+	r.history.started = c.Now().UnixMicro()
+	r.history.since = r.history.started
 	r.counts.PeerRefusals = map[string]uint64{}
 	for _, why := range []Refusal{Certificate, DiskLost, Removed, NotStarted, Mismatch} {
 		r.counts.PeerRefusals[string(why)] = 0 // Prometheus sees an increase only in a series that exists

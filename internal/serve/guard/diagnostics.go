@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -67,7 +69,9 @@ func (g Client) Report(ctx context.Context, req *pb.ReportRequest) error {
 		})
 	}
 	for _, loss := range req.Losses {
-		own.Losses = append(own.Losses, &pb.Loss{Holder: prefix + loss.Holder, Token: loss.Token, Paused: loss.Paused})
+		qualified := proto.CloneOf(loss)
+		qualified.Holder = prefix + loss.Holder
+		own.Losses = append(own.Losses, qualified)
 	}
 	return g.locks.Report(ctx, own)
 }

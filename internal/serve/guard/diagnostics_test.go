@@ -4,8 +4,12 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -61,5 +65,15 @@ func TestReportSpeaksOnlyForItsIdentity(t *testing.T) {
 	})
 	if err != nil || strings.Count(member.report.String(), `"billing::shop::web"`) != 3 {
 		t.Errorf("the member gets %v, and the error is %v", member.report, err)
+	}
+}
+
+func TestReportKeepsTheReasonOfALoss(t *testing.T) {
+	for _, loss := range []*pb.Loss{{NotRenewed: true}, {SchedulingDelay: durationpb.New(time.Second)}, {Paused: durationpb.New(time.Second)}} {
+		member := new(historian)
+		err := NewClient(member).Report(asBilling(t, pb.Diagnostics_Report_FullMethodName), &pb.ReportRequest{Losses: []*pb.Loss{loss}})
+		if err != nil || diagnostics.Explain(member.report.Losses[0]) != diagnostics.Explain(loss) {
+			t.Errorf("for %v, the member gets %v, and the error is %v", loss, member.report, err)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -66,7 +67,7 @@ func (m *Monitor) read() *pb.History {
 		}
 	}
 	own := m.ownHistory()
-	own.Notes = []string{"Deadlock detection is unavailable: " + why + ". This is the history of " + m.cfg.Name + "."}
+	own.Notes = slices.Insert(own.Notes, 0, "Deadlock detection is unavailable: "+why+". This is the history of "+m.cfg.Name+".")
 	return own
 }
 

@@ -190,3 +190,43 @@ func TestInvalidReportIsRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowWorkIsNotShownAsACrash(t *testing.T) {
+	inScene(t, func(s scene) {
+		const why = "the holder was running"
+		c, log := testcluster.New(s.T, 3, testcluster.WithGRPC()), new(testlog.Buffer)
+		cfg := c.ClientConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+		locks := c.Dial(cfg)
+		for lock, work := range map[string]time.Duration{"slow": time.Hour, "in time": 0} {
+			s.start(func() error {
+				return client.DoWithLock(s.ctx, locks, lock, "web", time.Second, func(context.Context) error { return lasts(work)(s.ctx, 0) })
+			})
+			s.do(locks, lock+" with a limit", func(context.Context, int64) error { return lasts(work)(s.ctx, 0) }, client.WithTTL(time.Second), client.WithMaxHold(time.Second))
+		}
+		time.Sleep(10 * time.Second)
+		if events := s.events(c.Node(0), pb.Event_EXPIRY); len(events) != 2 || strings.Count(events[0].Reason+events[1].Reason, why) != 2 || strings.Count(log.String(), why) != 2 {
+			s.Errorf("the events are %v, and the holder's log is:\n%s", events, log)
+		}
+	})
+}
+
+func TestHistoryAdmitsWhatARestartHasDropped(t *testing.T) {
+	inScene(t, func(s scene) {
+		c := testcluster.New(s.T, 1)
+		_ = client.DoWithLock(s.ctx, c.Client(), "a", "web", time.Second, func(context.Context) error { return lasts(5*time.Second)(s.ctx, 0) })
+		c.Crash(0)
+		c.Restart(0)
+		time.Sleep(5 * time.Second)
+		if notes := s.history(c.Node(0)).Notes; len(notes) != 1 || !strings.Contains(notes[0], "Earlier deadlocks") {
+			s.Errorf("the notes are %q", notes)
+		}
+		if events := s.events(c.Node(0), pb.Event_EXPIRY); len(events) != 1 || !strings.Contains(events[0].Reason, "before this member started") {
+			s.Errorf("the events are %v", events)
+		}
+		time.Sleep(61 * time.Minute)
+		if notes := s.history(c.Node(0)).Notes; len(notes) != 0 {
+			s.Errorf("an hour later, the notes are %q", notes)
+		}
+	})
+}

@@ -95,3 +95,10 @@ func TestLossOnABusyHostKeepsItsFormat(t *testing.T) {
 		t.Errorf("encoded as %q (%v)", sent, err)
 	}
 }
+
+func TestLossWithoutARenewalKeepsItsFormat(t *testing.T) {
+	const fixture = "\x0a\x03web\x10\x06\x28\x01"
+	if sent, err := proto.Marshal(withoutUnknownFields(&pb.Loss{Holder: "web", Token: 6, NotRenewed: true})); err != nil || string(sent) != fixture {
+		t.Errorf("encoded as %q (%v)", sent, err)
+	}
+}

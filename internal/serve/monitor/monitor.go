@@ -73,7 +73,7 @@ func (m *Monitor) Report(req *pb.ReportRequest) {
 
 // withoutUnknownFields bounds the size of a loss that is kept.
 func withoutUnknownFields(loss *pb.Loss) *pb.Loss {
-	known := &pb.Loss{Holder: loss.GetHolder(), Token: loss.GetToken()}
+	known := &pb.Loss{Holder: loss.GetHolder(), Token: loss.GetToken(), NotRenewed: loss.GetNotRenewed()}
 	if loss.GetPaused() != nil {
 		known.Paused = durationpb.New(loss.GetPaused().AsDuration())
 	}

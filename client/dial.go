@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/logname"
 )
 
 // Dial returns a client of the cluster whose members listen at cfg.Endpoints. It
@@ -47,6 +48,7 @@ func Dial(cfg Config) (Client, error) {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
 	cfg = cfg.withDefaults()
+	cfg.Logger = logname.Default(cfg.Logger, "")
 	stream := cfg.usesStream()
 	cfg.Endpoints = slices.Clone(cfg.Endpoints)
 	cfg.DialOptions = slices.Clone(cfg.DialOptions)

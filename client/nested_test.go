@@ -2,9 +2,11 @@ package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +14,9 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/logname"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -44,4 +49,26 @@ func TestNestedLockIsNamed(t *testing.T) {
 			t.Errorf("a call with another context: %v", err)
 		}
 	})
+}
+
+func TestRemoteClientNamesItsProcessInTheLog(t *testing.T) {
+	host, _ := os.Hostname()
+	for _, instance := range []string{"", "web-1"} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg, log := testcluster.New(t, 1, testcluster.WithGRPC()).ClientConfig(), new(testlog.Buffer)
+			cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+			if instance != "" { // an instance with Join dials with its own logger
+				cfg.Logger = logname.With(cfg.Logger, instance)
+			}
+			locks := wrappers.Plain{Client: must[client.Client](t)(client.Dial(cfg))}
+			defer locks.Close()
+			_ = client.DoWithLock(t.Context(), locks, "a", "me", 2*time.Second, func(ctx context.Context) error {
+				return client.Do(ctx, locks, "a", nothing)
+			})
+			time.Sleep(time.Second)
+			wrappers.WantRecord(t, log, "not reentrant")
+			wrappers.WantRecord(t, log, "lost a lock")
+			wrappers.WantProcess(t, log, cmp.Or(instance, host))
+		})
+	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -332,4 +334,13 @@ func TestSetCancelsWorkOutsideItsMutex(t *testing.T) {
 		l.must(p.Close(l.Context()))
 		l.is("at Close", <-done, context.Canceled)
 	}, mutex.WithMaxHold(time.Second))
+}
+
+func TestSetLogsThroughEachKindOfClient(t *testing.T) {
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		set := mutex.New(locks, mutex.WithWait(2*time.Second))
+		defer set.Close(t.Context())
+		_ = client.Do(t.Context(), locks, "a", func(ctx context.Context, _ int64) error { return set.Do(ctx, "a", nothing) })
+		wrappers.WantRecord(t, log, "lock=a", "not reentrant")
+	})
 }

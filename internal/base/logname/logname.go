@@ -25,6 +25,16 @@ func With(logger *slog.Logger, name string) *slog.Logger {
 	return slog.New(h)
 }
 
+// Default is like With, but leaves a logger alone that With has returned.
+func Default(logger *slog.Logger, name string) *slog.Logger {
+	if logger != nil {
+		if _, named := logger.Handler().(handler); named {
+			return logger
+		}
+	}
+	return With(logger, name)
+}
+
 // Set names a logger that With returned for an empty name, and all such loggers that it wraps.
 // An instance with Join may learn its name only from its data directory, after it has handed out its logger.
 func Set(logger *slog.Logger, name string) {

@@ -10,11 +10,13 @@
 package clientenv
 
 import (
+	"cmp"
 	"io"
 	"log/slog"
 	"reflect"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/logname"
 )
 
 // maxDepth ends the search in a wrapper that embeds itself.
@@ -38,7 +40,7 @@ func Instance(client any) (name string) {
 	return name
 }
 
-// Logger returns the logger of client, or else that of reached, or else one that discards.
+// Logger returns the logger of client, or else that of reached, or else one that discards. It names the process in each record.
 // reached is the client of this module that a call through client has reached, or nil.
 func Logger(client, reached any) (logger *slog.Logger) {
 	take := func(c interface{ Logger() *slog.Logger }) bool {
@@ -48,7 +50,7 @@ func Logger(client, reached any) (logger *slog.Logger) {
 	if !search(client, take) && !search(reached, take) {
 		return slog.New(slog.DiscardHandler)
 	}
-	return logger
+	return logname.Default(logger, cmp.Or(Instance(client), Instance(reached)))
 }
 
 // CountLostLock tells the first metrics.LossCounter. The arguments are those of Logger.

@@ -22,7 +22,7 @@ type Opaque struct{ hidden }
 type hidden interface{ client.Client }
 
 // Each runs a test in virtual time with the client of a member "web-1": directly, and behind each wrapper.
-// log has the member's warnings.
+// log has the member's warnings. Each of them must name the process once.
 func Each(t *testing.T, test func(t *testing.T, locks client.Client, log *testlog.Buffer)) {
 	for i, name := range []string{"direct", "plain", "opaque"} {
 		t.Run(name, func(t *testing.T) {
@@ -37,6 +37,7 @@ func Each(t *testing.T, test func(t *testing.T, locks client.Client, log *testlo
 				<-node.Ready()
 				c := node.Client()
 				test(t, []client.Client{c, Plain{c}, Opaque{c}}[i], log)
+				WantProcess(t, log, "web-1")
 			})
 		})
 	}
@@ -51,4 +52,14 @@ func WantRecord(t *testing.T, log *testlog.Buffer, parts ...string) {
 		}
 	}
 	t.Errorf("no record contains %q:\n%s", parts, log)
+}
+
+// WantProcess fails the test unless each record has exactly one attribute "process", with that name.
+func WantProcess(t *testing.T, log *testlog.Buffer, name string) {
+	t.Helper()
+	for record := range strings.Lines(log.String()) {
+		if strings.Count(record, " process=") != 1 || !slices.Contains(strings.Fields(record), "process="+name) {
+			t.Errorf("want process=%s once in: %s", name, record)
+		}
+	}
 }

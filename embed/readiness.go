@@ -12,7 +12,7 @@ import (
 // Until its first status 200, it answers like [Member.HealthHandler], so a rollout waits until
 // the new instance has joined. From then on it answers 200 without consulting the cluster, so a
 // lost quorum does not take the service out of its load balancer. Once Close is called or the
-// member has failed, it answers like HealthHandler again.
+// member has failed, it answers like HealthHandler again. The body of a 200 is always "ready".
 //
 // The state belongs to the Member and is not stored: a process that starts during an outage
 // is not ready until the quorum is restored.
@@ -22,7 +22,7 @@ func (m *Member) ReadinessHandler() http.Handler {
 			w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 			w.Header().Set("Cache-Control", "no-store")
 			_, _ = io.WriteString(w, "ready\n") // the caller may be gone
-		} else if m.service.ServeHealth(w, r) {
+		} else if m.service.ServeHealth(w, r, "ready") {
 			m.wasReady.Store(true)
 		}
 	})

@@ -59,6 +59,16 @@ func TestReadinessOutlastsTheQuorum(t *testing.T) {
 	}
 }
 
+func TestReadinessAlwaysSaysReady(t *testing.T) {
+	t.Parallel()
+	probe := newSite(t, "n1").start("n1")["n1"].ReadinessHandler()
+	var first *httptest.ResponseRecorder
+	eventually(t, "the member is ready", func() bool { first = askProbe(probe); return first.Code == http.StatusOK })
+	if got := first.Body.String() + askProbe(probe).Body.String(); got != "ready\nready\n" {
+		t.Errorf("the first two answers are %q", got)
+	}
+}
+
 // Member.Ready is not enough: the rollout would go on to stop a second voter.
 func TestReadinessHoldsARolloutBackWhileAVoterIsDown(t *testing.T) {
 	t.Parallel()

@@ -63,11 +63,12 @@ func (s *Service) addProblem(health *client.HealthStatus) {
 // HealthHandler answers every request with what the member's health is: status
 // 200 when it serves, otherwise 503, and the reason as text.
 func (s *Service) HealthHandler() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.ServeHealth(w, r) })
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.ServeHealth(w, r, "") })
 }
 
 // ServeHealth answers one request of HealthHandler, and reports whether the member serves.
-func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request) bool {
+// If it does, a non-empty healthy replaces the text.
+func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request, healthy string) bool {
 	ctx, cancel := whileConnected(r)
 	defer cancel()
 	found := s.look(ctx)
@@ -75,6 +76,8 @@ func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request) bool {
 	w.Header().Set("Cache-Control", "no-store")
 	if found.Status != client.HealthStatusServing {
 		w.WriteHeader(http.StatusServiceUnavailable)
+	} else {
+		found.Message = cmp.Or(healthy, found.Message)
 	}
 	_, _ = w.Write([]byte(found.Message + "\n")) // who asked may be gone
 	return found.Status == client.HealthStatusServing

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -20,6 +21,7 @@ const (
 // recentWrites are the last writes of the log. Their median ignores a single stall.
 type recentWrites struct {
 	took   [5]time.Duration
+	late   [5]bool // by isSlow
 	count  int
 	last   time.Time // the end of the last one
 	logged time.Time // the last warning
@@ -33,12 +35,18 @@ func (w *recentWrites) median() time.Duration {
 
 func (w *recentWrites) slow(now time.Time) bool {
 	slow := 0
-	for _, took := range w.took {
-		if took > slowWrite {
+	for _, late := range w.late {
+		if late {
 			slow++
 		}
 	}
 	return slow > len(w.took)/2 && now.Sub(w.last) < slowFor
+}
+
+// isSlow does not blame the disk for a busy host. After its write and after its fsync, the
+// goroutine may wait for a processor.
+func isSlow(took time.Duration) bool {
+	return took > slowWrite && took > slowWrite+2*runqueue.Delay()
 }
 
 // Disk returns the median of the last writes, and whether the disk counts as slow.
@@ -82,6 +90,7 @@ func (r *Recorder) wrote(begun, now time.Time) (median time.Duration, warn bool)
 	w, took := &r.disk, now.Sub(begun)
 	r.counts.Disk.Syncs.Observe(took)
 	w.took[w.count%len(w.took)], w.last = took, now
+	w.late[w.count%len(w.late)] = isSlow(took)
 	w.count++
 	if !w.slow(now) || !w.logged.IsZero() && now.Sub(w.logged) < slowFor {
 		return 0, false

@@ -129,7 +129,7 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 		return changeFault(op, "peer_address", peerAddress, "is not UTF-8")
 	}
 	if n.cfg.Transport == nil {
-		return changeError(op, failure.RefusedChange(failure.ChangeRefused, pb.ErrorCode_UNAVAILABLE, "this member was opened without a Transport and reaches nobody"), nil)
+		return changeError(op, failure.RefusedChange(failure.ChangeRefused, pb.ErrorCode_UNAVAILABLE, "this member was opened without a Transport, so it cannot reach other members"), nil)
 	}
 	if limited, ok := n.cfg.Transport.(interface{ BadAddress(string) string }); ok {
 		if why := limited.BadAddress(peerAddress); why != "" {

@@ -25,6 +25,6 @@ func (c *Config) shareOfMemory(parts, most int64) int64 {
 
 func (c *Config) validateMemory(fault func(field, format string, args ...any)) {
 	if c.Memory != 0 && c.Memory < minMemory {
-		fault("Memory", "%d bytes are too few: a member needs at least %d MiB", c.Memory, minMemory>>20)
+		fault("Memory", "%d bytes is too little: a member needs at least %d MiB", c.Memory, minMemory>>20)
 	}
 }

@@ -244,7 +244,7 @@ func (n *Node) Close() error {
 	select {
 	case <-n.done:
 	case <-limit.C:
-		return fmt.Errorf("close: the disk or the transport did not end within %v", closeLimit)
+		return fmt.Errorf("close: the storage or the transport did not close within %v", closeLimit)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -263,9 +263,9 @@ func (n *Node) run(found *bootstrap.Recovered) {
 	case errors.Is(err, ErrClosed):
 		err = nil
 	case errors.Is(err, ErrRemoved): // an operator has asked for that
-		n.life.Logger.Info("this member was removed, and ends", "reason", err)
+		n.life.Logger.Info("shutting down: this member was removed from the cluster", "reason", err)
 	default:
-		n.life.Logger.Error("member has failed", "error", err)
+		n.life.Logger.Error("member failed", "error", err)
 	}
 	n.mu.Lock()
 	n.err = err

@@ -151,7 +151,7 @@ func TestMemberThatIsAloneNamesItsObstacle(t *testing.T) {
 		}
 		defer n.Close()
 		time.Sleep(time.Second)
-		if health, _ := n.Client().Health(t.Context(), &client.HealthRequest{}); !strings.Contains(health.Message, "put those back") {
+		if health, _ := n.Client().Health(t.Context(), &client.HealthRequest{}); !strings.Contains(health.Message, "restore those") {
 			t.Errorf("health says %q", health.Message)
 		}
 	})

@@ -174,7 +174,7 @@ func (l *tableLoader) lock(b []byte) error {
 	case !r.held() && (r.request != "" || r.terms != nil || r.flags != 0):
 		f.Malformed("a free lock with a holder")
 	case !r.terms.possible(r.request) || r.shared() && r.version < 1 || further && !l.mayFollow(&r):
-		f.Malformed("a share that cannot be")
+		f.Malformed("invalid share")
 	}
 	if f.Err != nil {
 		return f.Err
@@ -239,7 +239,7 @@ func (l *tableLoader) waiter(b []byte) error {
 	case l.lastWaiter.lock != "" && !waiterLess(l.lastWaiter, w):
 		f.Malformed("waiters out of order")
 	case !lock.held() || w.client == "" || w.number == 0 || twice || !w.terms.possible(w.request) || w.flags&waiterDetached == 0 && w.detachEnd != 0:
-		f.Malformed("a waiter that cannot be")
+		f.Malformed("invalid waiter")
 	}
 	if f.Err != nil {
 		return f.Err
@@ -275,10 +275,10 @@ func (l *tableLoader) request(b []byte) error {
 	case l.lastRequest.lock != "" && !requestLess(l.lastRequest, r):
 		f.Malformed("requests out of order")
 	case r.lock == "":
-		f.Malformed("a request that cannot be")
+		f.Malformed("invalid request")
 	}
 	if _, twice := l.table.memory.find(r.lock, r.id); twice {
-		f.Malformed("a request that is there twice")
+		f.Malformed("duplicate request")
 	}
 	if f.Err != nil {
 		return f.Err

@@ -22,7 +22,7 @@ func logWarnings(ctx context.Context, logger *slog.Logger, file string, all map[
 		return
 	}
 	for _, warning := range warnings(all) {
-		logger.WarnContext(ctx, "an entry of the policy will probably never match", "file", file, "why", warning)
+		logger.WarnContext(ctx, "policy entry will probably never match; correct it", "file", file, "why", warning)
 	}
 }
 

@@ -107,11 +107,11 @@ func (p *Policy) Watch(ctx context.Context, logger, audit *slog.Logger) {
 			fault = ""
 		case err.Error() != fault:
 			fault = err.Error()
-			tell(slog.LevelError, "cannot use the changed policy: the old one stays in use until you repair the file", "rejected", "error", err)
+			tell(slog.LevelError, "failed to reload the policy; the previous one stays in use until you fix the file", "rejected", "error", err)
 		}
 		if now := p.current.Load(); now != told {
 			told = now
-			tell(slog.LevelInfo, "a policy is in use", "in use", "sha256", fmt.Sprintf("%x", now.sum), "identities", len(now.rights))
+			tell(slog.LevelInfo, "policy loaded", "in use", "sha256", fmt.Sprintf("%x", now.sum), "identities", len(now.rights))
 			logWarnings(ctx, logger, p.file, now.rights)
 		}
 		select {

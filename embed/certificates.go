@@ -137,7 +137,7 @@ func (c *certificates) handshakeFailed(remote net.Addr, err error) {
 	c.callers.Refused(fmt.Sprint(remote), err, time.Now())
 	now, last := time.Now().UnixNano(), c.logged.Load()
 	if time.Duration(now-last).Abs() >= handshakeQuiet && c.logged.CompareAndSwap(last, now) {
-		c.log.Warn("a client's TLS handshake failed: check its certificate and its CA",
+		c.log.Warn("client TLS handshake failed; check the client's certificate and CA",
 			"client", remote, "error", fmt.Sprintf("%.300v", err), "failures", c.client.Failures())
 	}
 }

@@ -361,7 +361,7 @@ func (c *Config) validate() error {
 // validateCommon checks what does not depend on Join.
 func (c *Config) validateCommon(fault func(field, format string, args ...any)) {
 	if c.DataDir == "" {
-		fault("DataDir", "is required: give each member a directory of its own that survives a restart")
+		fault("DataDir", "is required: give each member its own persistent directory")
 	}
 	if !canListen(c.PeerTLS, c.PeerTLSFiles) {
 		fault("PeerTLS", "has no certificate: set PeerTLSFiles.Cert and Key, or PeerTLS.Certificates")
@@ -386,7 +386,7 @@ func (c *Config) validateStandalone(fault func(field, format string, args ...any
 		fault("Standalone", "is set, but InitialCluster names other members: remove Standalone")
 	case alone && !c.Standalone && !walstore.HasCluster(c.DataDir):
 		fault("InitialCluster", "names no other member. "+
-			"For one cluster of several members, name all of them and their addresses, the same on each. "+
+			"For a cluster of several members, list all names and addresses, identically on every member. "+
 			"For a cluster of one member, set Standalone; other instances will not see its locks")
 	}
 }
@@ -427,7 +427,7 @@ func (c *Config) validateClient(fault func(field, format string, args ...any)) {
 		} else if !utf8.ValidString(a) { // gRPC could not send the status, or the list of members
 			fault("AdvertiseClient", "address %q is not UTF-8", a)
 		} else if isWildcard(host) || port == "" || port == "0" {
-			fault("AdvertiseClient", "clients cannot connect to %s: give the host and port that they reach this member at", a)
+			fault("AdvertiseClient", "clients cannot connect to %s: set the host and port at which they reach this member", a)
 		}
 	}
 	listen := c.ListenClient

@@ -329,7 +329,7 @@ func TestClusterOfOneMustBeAskedFor(t *testing.T) {
 			_ = m.Close()
 			t.Fatalf("%s: opened", name)
 		}
-		for _, says := range []string{"config: InitialCluster: ", "name all of them", "set Standalone"} {
+		for _, says := range []string{"config: InitialCluster: ", "list all names", "set Standalone"} {
 			if !strings.Contains(err.Error(), says) {
 				t.Errorf("%s: the error does not say %q: %v", name, says, err)
 			}

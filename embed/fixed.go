@@ -84,6 +84,6 @@ func logStart(cfg *Config, peerAddr string) {
 	if cfg.ClientListener != nil {
 		clientAddr = cfg.ClientListener.Addr().String()
 	}
-	cfg.Logger.Info("raftlock starts", "member", cfg.Name, "version", buildinfo.Version(), "cluster", cmp.Or(cfg.ClusterName, "raftlock"),
+	cfg.Logger.Info("starting raftlock", "member", cfg.Name, "version", buildinfo.Version(), "cluster", cmp.Or(cfg.ClusterName, "raftlock"),
 		"initial_members", cmp.Or(strings.Join(members, ","), cfg.Name), "peer_address", peerAddr, "client_address", clientAddr, "data_dir", cfg.DataDir)
 }

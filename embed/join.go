@@ -59,7 +59,7 @@ func openJoined(a *assembly) (core, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.certs.log.Info("raftlock starts", "instance", in.Name(), "version", buildinfo.Version(), "join", strings.Join(cfg.Join, ","),
+	a.certs.log.Info("starting raftlock", "instance", in.Name(), "version", buildinfo.Version(), "join", strings.Join(cfg.Join, ","),
 		"peer_address", cfg.AdvertisePeer, "client_address", cmp.Or(cfg.AdvertiseClient, "none"), "data_dir", cfg.DataDir)
 	a.members, a.voters = membership{joined{in}.administered}, in.Voters
 	return joined{in}, nil

@@ -87,7 +87,7 @@ func TestJoinServesProgramsAtItsOnePort(t *testing.T) {
 	stranger := openMember(t, cfg)
 	wantError(t, "close", members["n1"].Close(), nil)
 	for _, words := range [][]string{
-		{"renewed for longer"}, {"log=audit", "action=remove", "n1 is closing"}, {"refuse a connection", "same secret"}, {"instance=stranger", "same secret"},
+		{"exceeds the recovery pause"}, {"log=audit", "action=remove", "n1 is closing"}, {"rejected a connection", "same secret"}, {"instance=stranger", "same secret"},
 	} {
 		eventually(t, fmt.Sprint(words), func() bool { return s.log.says(words...) })
 	}

@@ -31,8 +31,8 @@ func (c *Config) validateJoin() error {
 	}{
 		{len(c.InitialCluster) > 0 || c.Standalone, "Join", "replaces InitialCluster and Standalone: set only one of them"},
 		{c.Voters != 0 && c.Voters != 3 && c.Voters != 5, "Voters", "must be 3 or 5"},
-		{c.AutoInit && c.InitPause == 0, "InitPause", "is required with AutoInit: give the longest TTL that your programs use"},
-		{!c.AutoInit && c.InitPause != 0, "InitPause", "needs AutoInit: without it, give --pause to `raftlock init`"},
+		{c.AutoInit && c.InitPause == 0, "InitPause", "is required with AutoInit: set it to the longest TTL that your programs use"},
+		{!c.AutoInit && c.InitPause != 0, "InitPause", "needs AutoInit: without it, pass --pause to `raftlock init`"},
 		{c.VoterGrace < 0, "VoterGrace", "must not be negative"},
 		{c.LeaveTimeout < 0, "LeaveTimeout", "must not be negative"},
 		{len(c.Zone) > 64 || !utf8.ValidString(c.Zone), "Zone", "must be at most 64 bytes of UTF-8"},
@@ -67,7 +67,7 @@ func (c *Config) validateJoinAddresses(fault func(field, format string, args ...
 		all = append(all, c.PeerListener.Addr().String())
 	}
 	if i := slices.IndexFunc(all, isElsewhere); i >= 0 && !c.hasPeerTLS() {
-		fault("Secret", "is required, because %.100q is no loopback address: make one with `raftlock secret`, or use TLS between the peers", all[i])
+		fault("Secret", "is required, because %.100q is not a loopback address: create one with `raftlock secret`, or use TLS between the peers", all[i])
 	}
 }
 
@@ -85,8 +85,8 @@ func (c *Config) checkFormerInstance() error {
 		return nil
 	}
 	return fmt.Errorf("%w: the data directory %s was used with Join, and other instances may be the voters now: "+
-		"set Join again; to leave Join, stop all instances, and make the first directory with `raftlock restore`, "+
-		"because tokens can go back if all directories are empty (docs/guides/fixed-members.md)", raftlock.ErrWrongCluster, c.DataDir)
+		"set Join again; to stop using Join, stop all instances, and create the first directory with `raftlock restore`, "+
+		"because fencing tokens can decrease if all directories are empty (docs/guides/fixed-members.md)", raftlock.ErrWrongCluster, c.DataDir)
 }
 
 func isElsewhere(addr string) bool { return addr != "" && !isLoopback(addr) }
@@ -136,6 +136,6 @@ func (c *Config) checkOwnCertificate(own *certificates) error {
 	case t.ServerName != "":
 		return fmt.Errorf("config: PeerTLS: the certificates of all instances must name %q: %w", t.ServerName, err)
 	default:
-		return fmt.Errorf("config: AdvertisePeer: give a host that this instance's certificate names: %w", err)
+		return fmt.Errorf("config: AdvertisePeer: must be a host that is listed in this instance's certificate: %w", err)
 	}
 }

@@ -52,7 +52,7 @@ func TestJoinNeedsACertificateForItsAddress(t *testing.T) {
 	s.move("n4")
 	cfg := s.config("n4")
 	cfg.AdvertisePeer = strings.Replace(s.addrs["n4"], "127.0.0.1", "localhost", 1)
-	if _, err := embed.Open(cfg); !strings.Contains(fmt.Sprint(err), "AdvertisePeer: give a host") {
+	if _, err := embed.Open(cfg); !strings.Contains(fmt.Sprint(err), "AdvertisePeer: must be a host") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -78,7 +78,7 @@ func TestStartWaitsForItsOwnNameAndThoseOfPeers(t *testing.T) {
 	own.PeerListener = nil
 	first, second := startAside(t.Context(), t, own), startAside(t.Context(), t, s.config("n2"))
 	eventually(t, "both name the host", func() bool {
-		return s.log.says("DNS does not know yet", "name=n1.test") && s.log.says("member=n2", "lookup n1.test")
+		return s.log.says("waiting for DNS", "name=n1.test") && s.log.says("member=n2", "lookup n1.test")
 	})
 	published.Store(true)
 	if err := errors.Join(<-first, <-second); err != nil {
@@ -95,7 +95,7 @@ func TestStartNamesTheHostWhenItsContextEnds(t *testing.T) {
 	ended := startAside(ctx, t, cfg)
 	eventually(t, "the start waits", func() bool { return log.says("name=late.test") })
 	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), `DNS does not know "late.test"`) {
+	if err := <-ended; !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), `DNS cannot resolve "late.test"`) {
 		t.Errorf("Start: %v", err)
 	}
 	cfg.ListenClient = "127.0.0.1:no-such-port"

@@ -205,7 +205,7 @@ func (m *Member) Close() error {
 	case <-m.closed:
 		return m.err
 	case <-limit.C:
-		return fmt.Errorf("close: the member did not end within %v", closeLimit)
+		return fmt.Errorf("close: the member did not shut down within %v", closeLimit)
 	}
 }
 

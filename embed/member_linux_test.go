@@ -46,7 +46,7 @@ func TestHostChangesItsWorkingDirectory(t *testing.T) {
 	for range 20 { // enough for a snapshot
 		release(t, m, lock, "c", acquire(t, m, lock, "c"))
 	}
-	eventually(t, "a snapshot is tried", func() bool { return log.says("snapshot taken") || log.says("snapshot is not taken") })
+	eventually(t, "a snapshot is tried", func() bool { return log.says("snapshot taken") || log.says("failed to write a snapshot") })
 	if files, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*.snap")); len(files) == 0 {
 		t.Errorf("no snapshot is in %s: %s", dir, log)
 	}
@@ -137,8 +137,8 @@ func TestDamagedSnapshotIsPassedOver(t *testing.T) {
 		m := openMember(t, aloneConfig(dir, log))
 		awaitReady(t, "n1", m)
 		checkScript(t, m, w.tokens)
-		if !log.says("level=ERROR", "trying the one before it", filepath.Join(dir, newest)+": offset ") ||
-			!log.says("level=ERROR", "look after this disk") {
+		if !log.says("level=ERROR", "trying the previous one", filepath.Join(dir, newest)+": offset ") ||
+			!log.says("level=ERROR", "is damaged; check the disk") {
 			t.Errorf("%s: the log does not say so: %s", what, log)
 		}
 		if err := m.Close(); err != nil {
@@ -168,7 +168,7 @@ func TestTwoDamagedSnapshotsAreRefused(t *testing.T) {
 	eachDamage(w.read(t, older), func(what string, content []byte) {
 		dir := w.damaged(t, map[string][]byte{older: content, newest: broken})
 		config := func() embed.Config { return aloneConfig(dir, &logBook{}) }
-		refusesOpen(t, config, raftlock.ErrCorrupt, filepath.Join(dir, newest)+": offset ", "nothing was changed", "put back exactly what was lost")
+		refusesOpen(t, config, raftlock.ErrCorrupt, filepath.Join(dir, newest)+": offset ", "nothing was changed", "restore exactly what was lost")
 		for name, want := range map[string][]byte{older: content, newest: broken} {
 			if left, err := os.ReadFile(filepath.Join(dir, name)); err != nil || !slices.Equal(left, want) {
 				t.Fatalf("%s: the file was changed: %v", what, err)
@@ -240,7 +240,7 @@ func TestLongFullDisk(t *testing.T) {
 	makeRoom := fill(t, disk, 64<<10)
 	full := members["n3"]
 	writeUntil(t, members["n1"], full.Done())
-	if err := full.Err(); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "start the member again") {
+	if err := full.Err(); !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "restart the member") {
 		t.Errorf("the member ended with %v", err)
 	}
 	t.Log(full.Err())
@@ -269,7 +269,7 @@ func TestLogWarnsOfADiskWithoutRoomForTheNextSegment(t *testing.T) {
 	s.adjust = func(cfg *embed.Config) { cfg.DataDir = filepath.Join(disk, "n1") }
 	s.open("n1") // it may end soon
 	eventually(t, "the log warns", func() bool {
-		return s.log.says("level=ERROR", "no space left on device", "make room, or this member ends")
+		return s.log.says("level=ERROR", "no space left on device", "free disk space, or this member will fail")
 	})
 }
 
@@ -311,7 +311,7 @@ func useUpDescriptors(t *testing.T) (m *embed.Member, relieve func(), outcome <-
 	m = openMember(t, aloneConfig(t.TempDir(), log))
 	awaitReady(t, "n1", m)
 	relieve = testfiles.Exhaust(t)
-	waits := func() bool { return log.says("no file descriptor is free", "ulimit -n") }
+	waits := func() bool { return log.says("out of file descriptors", "ulimit -n") }
 	go func() {
 		var err error
 		for metadata := client.WithMetadata(map[string]string{"k": strings.Repeat("v", 256)}); err == nil && !waits(); {
@@ -448,7 +448,7 @@ func TestLongNoRoomForASnapshot(t *testing.T) {
 	fillLog(t, m, "a snapshot", func() bool { return s.log.says("snapshot taken") })
 	makeRoom := fill(t, disk, noRoom)
 	fillLog(t, m, "a snapshot that is given up", func() bool {
-		return s.log.says("level=ERROR", "snapshot is not taken", "no space left on device")
+		return s.log.says("level=ERROR", "failed to write a snapshot", "no space left on device")
 	})
 	if left := unfinished(t, dir); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
@@ -548,7 +548,7 @@ func TestLongNoRoomForALeadersSnapshot(t *testing.T) {
 // refusals counts how often a sender has logged that its snapshot found no room.
 func refusals(log *logBook) (n int) {
 	for line := range strings.Lines(log.String()) {
-		if strings.Contains(line, "snapshot is not sent") && strings.Contains(line, "no space left on device") {
+		if strings.Contains(line, "failed to send a snapshot") && strings.Contains(line, "no space left on device") {
 			n++
 		}
 	}

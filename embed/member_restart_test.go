@@ -199,7 +199,7 @@ func saysHowToReplace(t *testing.T, err error) {
 	if !errors.Is(err, raftlock.ErrDiskLost) {
 		t.Fatalf("an emptied member ended with %v", err)
 	}
-	for _, word := range []string{`"n2"`, "put that directory back", `ReplaceMember("n2")`, "raftlock member replace n2"} {
+	for _, word := range []string{`"n2"`, "restore that directory", `ReplaceMember("n2")`, "raftlock member replace n2"} {
 		if !strings.Contains(err.Error(), word) {
 			t.Errorf("error does not say %q: %v", word, err)
 		}
@@ -414,7 +414,7 @@ func damagedSnapshotIsReplaced(t *testing.T, damage func(file []byte) []byte) {
 	case <-time.After(30 * time.Second):
 		t.Fatalf("it does not catch up: %s", s.log)
 	}
-	if !bytes.Contains([]byte(fmt.Sprint(s.log)), []byte("does not read back")) {
+	if !bytes.Contains([]byte(fmt.Sprint(s.log)), []byte("cannot be read back")) {
 		t.Error("nobody was told")
 	}
 }

@@ -571,7 +571,7 @@ func TestFirstStartNamesWhoIsMissing(t *testing.T) {
 		return err != nil && strings.Contains(err.Error(), want)
 	})
 	eventually(t, "the log says for whom n1 waits", func() bool {
-		return s.log.says("waits for another member", "peer=n3", "address="+s.addrs["n3"], "connection refused")
+		return s.log.says("waiting for another member", "peer=n3", "address="+s.addrs["n3"], "connection refused")
 	})
 }
 
@@ -583,7 +583,7 @@ func TestStartNamesWhoIsMissing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		defer cancel()
-		eventually(t, "the member waits", func() bool { return s.log.says("waits for another member") })
+		eventually(t, "the member waits", func() bool { return s.log.says("waiting for another member") })
 	}()
 	m, err := embed.Start(ctx, s.config("n1"))
 	if err == nil {

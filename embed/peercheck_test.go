@@ -25,7 +25,7 @@ func TestPeerMustBeNamedInItsCertificate(t *testing.T) {
 	}
 	n1, wrong := s.open("n1"), s.open("n2")
 	eventually(t, "n1 refuses n2 both ways", func() bool {
-		return s.log.says("was refused", `does not name the member \"n2\"`) && s.log.says("peer=n2", "waits", `does not name the member \"n2\"`)
+		return s.log.says("rejected", `does not name the member \"n2\"`) && s.log.says("peer=n2", "waiting", `does not name the member \"n2\"`)
 	})
 	if isClosed(n1.Ready()) {
 		t.Error("the cluster has formed")
@@ -64,7 +64,7 @@ func TestLargeHelloIsCutOff(t *testing.T) {
 	}
 	defer stream.Close()
 	_ = stream.Send(make([]byte, raftlock.MaxFrame)) // the log tells
-	eventually(t, "the member refuses it", func() bool { return s.log.says("refuse a connection", "before it was accepted") })
+	eventually(t, "the member refuses it", func() bool { return s.log.says("rejected a connection", "before it was accepted") })
 }
 
 // The old machine of n3 comes back. Its certificate is not valid for the new host of n3.

@@ -116,7 +116,7 @@ func openRemote(a *assembly) (core, error) {
 	}
 	r.problem.Store(new("no member has answered yet"))
 	r.warn(nil)
-	r.log.Info("this instance runs as a client: InitialCluster does not name it", "members", slices.Sorted(maps.Keys(cfg.InitialCluster)))
+	r.log.Info("running as a non-member: InitialCluster does not list this instance", "members", slices.Sorted(maps.Keys(cfg.InitialCluster)))
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
 	pause := min(surveyTicks*cmp.Or(cfg.TickInterval, maxSurveyPause), maxSurveyPause)
@@ -154,7 +154,7 @@ func (r *remote) awaitCluster(ctx context.Context) {
 		}
 		r.problem.Store(new(err.Error()))
 		if time.Since(logged) >= maxSurveyPause {
-			r.log.Warn("this instance waits for the members", "reason", err)
+			r.log.Warn("waiting for the members; check that a quorum is running and reachable", "reason", err)
 			logged = time.Now()
 		}
 	}
@@ -185,7 +185,7 @@ func (r *remote) warn(missing []string) {
 	}
 	text := fmt.Sprintf("%q runs as a client%s", r.name, advice)
 	if old := r.warning.Swap(&text); advice != "" && (old == nil || *old != text) {
-		r.log.Warn("the cluster lacks a member", "why", text)
+		r.log.Warn("a member is missing from the cluster; check Name and InitialCluster", "why", text)
 	}
 }
 

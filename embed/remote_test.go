@@ -139,7 +139,7 @@ func TestMistypedNameOnAnEmptyDiskIsShown(t *testing.T) {
 		})
 	}
 	eventually(t, "the client and a member log it", func() bool {
-		return s.log.says("WARN", "the cluster lacks a member", "instance=n33") && s.log.says("WARN", "correct its Name", "member=n1", "peer=n3")
+		return s.log.says("WARN", "a member is missing from the cluster; check Name and InitialCluster", "instance=n33") && s.log.says("WARN", "correct its Name", "member=n1", "peer=n3")
 	})
 }
 

@@ -19,7 +19,7 @@ func (c *Config) applySecret() (err error) {
 		return err
 	}
 	if c.PeerTLS != nil || c.ClientTLS != nil || c.PeerTLSFiles != (TLSFiles{}) || c.ClientTLSFiles != (TLSFiles{}) || c.PeerCheck != "" {
-		return errors.New("config: Secret: replaces the certificates and the peer check: set only one of the two kinds")
+		return errors.New("config: Secret: cannot be combined with certificates or a peer check: set one or the other")
 	}
 	if c.keys, err = secret.Parse(c.Secret); err != nil {
 		return fmt.Errorf("config: Secret: %w", err)
@@ -41,7 +41,7 @@ func (c *Config) cleanCertificateHosts() error {
 	}
 	for _, host := range c.CertificateHosts {
 		if len(host) > maxName || net.ParseIP(host) == nil && !certificateName.MatchString(host) {
-			return fmt.Errorf("config: CertificateHosts: %.100q is no host name in ASCII, and no IP address: give it without a scheme or port", host)
+			return fmt.Errorf("config: CertificateHosts: %.100q is not an ASCII host name or an IP address: omit any scheme or port", host)
 		}
 	}
 	return nil

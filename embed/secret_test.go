@@ -51,7 +51,7 @@ func TestWrongSecretIsNamedOnBothSides(t *testing.T) {
 	s.adjust = func(cfg *embed.Config) { cfg.Secret = secret.New() }
 	first, second := s.open("n1"), s.open("n2")
 	eventually(t, "both errors", func() bool {
-		return s.log.says("refuse a connection", "same secret") && s.log.says("waits for another member", "same secret")
+		return s.log.says("rejected a connection", "same secret") && s.log.says("waiting for another member", "same secret")
 	})
 	if first.Node().ClusterID() != "" || second.Node().ClusterID() != "" {
 		t.Error("a cluster was formed")

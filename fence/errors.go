@@ -29,8 +29,7 @@ func (e *StaleError) Error() string {
 // Unwrap is ErrStale.
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// invalidToken names the field as the resource's callers know it, whether it was
-// an argument or a header.
+// invalidToken quotes the value, which was an argument or a header.
 func invalidToken(value string) error {
-	return fmt.Errorf("%w: field 'token' is %.64q, want a whole number from 1 to 9223372036854775807", ErrInvalidToken, value)
+	return fmt.Errorf("%w: got %.64q, want an integer from 1 to 9223372036854775807", ErrInvalidToken, value)
 }

@@ -69,5 +69,5 @@ func ExampleGuard_Handler() {
 	// 200 plan A
 	// 412 fence: stale token: resource "/plan" has seen token 42, refused token 41
 	// 200 written
-	// 400 fence: invalid token: field 'token' is "", want a whole number from 1 to 9223372036854775807 in the header Fencing-Token
+	// 400 fence: invalid token: got "", want an integer from 1 to 9223372036854775807 in the header Fencing-Token
 }

@@ -83,7 +83,7 @@ func (g *Guard) Do(ctx context.Context, resource string, token int64, act func()
 	case <-ctx.Done():
 	}
 	if err := ctx.Err(); err != nil { // also when both were ready
-		return fmt.Errorf("fence: wait for the turn at resource %q: %w", resource, err)
+		return fmt.Errorf("fence: wait for access to resource %q: %w", resource, err)
 	}
 	if err := g.Check(resource, token); err != nil {
 		return err
@@ -138,7 +138,7 @@ func (g *Guard) see(resource string, token, floor int64) (*mark, error) {
 		return nil, invalidToken(fmt.Sprint(token))
 	}
 	if floor < 1 || floor > token {
-		return nil, fmt.Errorf("%w: field 'floor' is %d, want a whole number from 1 to the token, %d", ErrInvalidToken, floor, token)
+		return nil, fmt.Errorf("%w: the floor is %d, want an integer from 1 to the token, %d", ErrInvalidToken, floor, token)
 	}
 	m := g.mu.marks[resource]
 	if m == nil {

@@ -66,7 +66,7 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 			"Do":    g.Do(t.Context(), "account", token, mustNot(t)),
 			"Check": g.Check("account", token),
 		} {
-			if !errors.Is(err, fence.ErrInvalidToken) || !strings.Contains(err.Error(), fmt.Sprintf("field 'token' is \"%d\"", token)) {
+			if !errors.Is(err, fence.ErrInvalidToken) || !strings.Contains(err.Error(), fmt.Sprintf("invalid token: got \"%d\"", token)) {
 				t.Errorf("%s with %d: %v", name, token, err)
 			}
 		}

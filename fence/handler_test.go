@@ -45,10 +45,10 @@ func TestHandlerAnswers(t *testing.T) {
 		{"/a", []string{"6"}, http.StatusPreconditionFailed, "resource \"/a\" has seen token 7, refused token 6"},
 		{"/b", []string{"6"}, http.StatusNoContent, ""},
 		{"/a", nil, http.StatusBadRequest, "in the header Fencing-Token"},
-		{"/a", []string{""}, http.StatusBadRequest, "field 'token' is \"\""},
-		{"/a", []string{"0"}, http.StatusBadRequest, "field 'token' is \"0\""},
-		{"/a", []string{"8,9"}, http.StatusBadRequest, "field 'token' is \"8,9\""},
-		{"/a", []string{"8", "9"}, http.StatusBadRequest, "field 'token' is \"8, 9\""},
+		{"/a", []string{""}, http.StatusBadRequest, "invalid token: got \"\""},
+		{"/a", []string{"0"}, http.StatusBadRequest, "invalid token: got \"0\""},
+		{"/a", []string{"8,9"}, http.StatusBadRequest, "invalid token: got \"8,9\""},
+		{"/a", []string{"8", "9"}, http.StatusBadRequest, "invalid token: got \"8, 9\""},
 		{"/a", []string{"7"}, http.StatusNoContent, ""}, // what was refused was not seen
 	} {
 		before := served

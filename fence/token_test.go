@@ -23,7 +23,7 @@ func TestParseToken(t *testing.T) {
 		strings.Repeat("9", 1<<20),
 	} {
 		got, err := fence.ParseToken(text)
-		if got != 0 || !errors.Is(err, fence.ErrInvalidToken) || !strings.Contains(err.Error(), "field 'token'") {
+		if got != 0 || !errors.Is(err, fence.ErrInvalidToken) || !strings.Contains(err.Error(), "invalid token: got") {
 			t.Errorf("%.20q is %d, %v", text, got, err)
 		} else if len(err.Error()) > 500 {
 			t.Errorf("the error has %d bytes", len(err.Error()))

@@ -101,7 +101,7 @@ func (h *History) take(line []byte, number int) error {
 			return fmt.Errorf("no header: %w", err)
 		}
 		if head.Format != format || head.Version < firstVersion || head.Version > sharesVersion {
-			return fmt.Errorf("it is %q of version %d, and must be %q of version %d or %d", head.Format, head.Version, format, firstVersion, sharesVersion)
+			return fmt.Errorf("the format is %q version %d, want %q version %d or %d", head.Format, head.Version, format, firstVersion, sharesVersion)
 		}
 		return nil
 	}
@@ -125,7 +125,7 @@ func decode(line []byte, into any) error {
 		return err
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("something follows behind the object")
+		return errors.New("unexpected data after the object")
 	}
 	return nil
 }
@@ -138,13 +138,13 @@ var calls = map[Call]bool{Acquire: true, Release: true, Renew: true, Look: true,
 func (o *Op) validate() error {
 	switch {
 	case !calls[o.Call]:
-		return fmt.Errorf("there is no call %q", o.Call)
+		return fmt.Errorf("unknown call %q", o.Call)
 	case !outcomes[o.Outcome]:
-		return fmt.Errorf("there is no outcome %q", o.Outcome)
+		return fmt.Errorf("unknown outcome %q", o.Outcome)
 	case o.From < 0 || o.Outcome != Open && o.To < o.From || o.Outcome == Open && o.To != 0:
-		return fmt.Errorf("it is from %d to %d", o.From, o.To)
+		return fmt.Errorf("invalid time range from %d to %d", o.From, o.To)
 	case max(o.From, o.To, abs(o.TTL), abs(o.Timeout), abs(o.Expires)) > longest:
-		return fmt.Errorf("a time in it is longer than %v", longest)
+		return fmt.Errorf("a duration exceeds %v", longest)
 	}
 	return nil
 }

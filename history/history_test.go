@@ -45,16 +45,16 @@ func TestMalformed(t *testing.T) {
 		`{"format":"raftlock-history","version":3}`:                         "version 3",
 		head + good + "\n" + good:                                           "line 3: the line is empty",
 		head + good + `{"call":"look","outcome":"ok","x":1}`:                `unknown field "x"`,
-		head + `{"call":"look","outcome":"ok"}{}`:                           "something follows",
+		head + `{"call":"look","outcome":"ok"}{}`:                           "unexpected data",
 		head + `{"call":"look"`:                                             "line 2",
-		head + `{"call":"jump","outcome":"ok"}`:                             `no call "jump"`,
-		head + `{"call":"look","outcome":"fine"}`:                           `no outcome "fine"`,
+		head + `{"call":"jump","outcome":"ok"}`:                             `unknown call "jump"`,
+		head + `{"call":"look","outcome":"fine"}`:                           `unknown outcome "fine"`,
 		head + `{"call":"look","from":2,"to":1,"outcome":"ok"}`:             "from 2 to 1",
 		head + `{"call":"look","from":-1,"to":1,"outcome":"ok"}`:            "from -1 to 1",
 		head + `{"call":"look","to":1,"outcome":"open"}`:                    "from 0 to 1",
 		head + `{"call":"look","to":9e18,"outcome":"ok"}`:                   "line 2",
-		head + `{"call":"renew","ttl":-9000000000000000000,"outcome":"ok"}`: "longer than",
-		head + `null` + "\n":                                                `no call ""`,
+		head + `{"call":"renew","ttl":-9000000000000000000,"outcome":"ok"}`: "exceeds",
+		head + `null` + "\n":                                                `unknown call ""`,
 	} {
 		_, err := Read(strings.NewReader(text))
 		if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), want) {

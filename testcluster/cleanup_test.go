@@ -61,7 +61,7 @@ func TestEndThatNothingExplains(t *testing.T) {
 			then(c, i)
 			r.end()
 			t.Log(name)
-			r.wants(t, true, "member", "has ended by itself", "nobody has heard of this")
+			r.wants(t, true, "member", "stopped unexpectedly", "nobody has heard of this")
 		})
 	}
 }

@@ -198,7 +198,7 @@ func (c *Cluster) start(i int) {
 	m.busy <- struct{}{}
 	defer func() { <-m.busy }()
 	if c.running(i) != nil {
-		c.tb.Fatalf("testcluster: member %d runs already", i)
+		c.tb.Fatalf("testcluster: member %d is already running", i)
 	}
 	node, err := c.open(m, c.equip(i, present))
 	if err != nil {
@@ -373,7 +373,7 @@ func (c *Cluster) Crash(i int) {
 		return
 	}
 	if !c.crash(i, (*faultyDisk).keep) {
-		c.tb.Fatalf("testcluster: member %d is down already", i)
+		c.tb.Fatalf("testcluster: member %d is already down", i)
 	}
 }
 
@@ -382,7 +382,7 @@ func (c *Cluster) Crash(i int) {
 func (c *Cluster) checkEnd(name string, n *raftlock.Node, lost bool) {
 	c.tb.Helper()
 	if err := n.Err(); err != nil && !explained(err, lost) { // it may be unable to let go of its disk, and never be done
-		c.tb.Errorf("testcluster: member %s has ended by itself: %v", name, err)
+		c.tb.Errorf("testcluster: member %s stopped unexpectedly: %v", name, err)
 	}
 }
 

@@ -130,7 +130,7 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 		d.Kill(d.Instances()...)
 		d.ending.Wait()
 		if err := d.recorder.check(d.recorder.History()); err != nil {
-			tb.Errorf("testcluster: the cluster has broken a promise to its clients: %v", err)
+			tb.Errorf("testcluster: the cluster violated a guarantee: %v", err)
 		}
 		d.journal.show(tb)
 	})
@@ -156,7 +156,7 @@ func (d *Deployment) RestartEmpty(old *Instance) *Instance {
 
 func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	if slices.ContainsFunc(d.running, func(i *Instance) bool { return i.disk == disk }) {
-		d.tb.Fatalf("testcluster: instance %s runs already", name)
+		d.tb.Fatalf("testcluster: instance %s is already running", name)
 	}
 	d.started++
 	host := fmt.Sprintf("i%04d", d.started)
@@ -207,7 +207,7 @@ func (d *Deployment) Init(pause time.Duration) error { return d.InitExpect(pause
 // InitExpect is Init with `--expect`, which one or two instances need.
 func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 	if len(d.running) == 0 {
-		return errors.New("testcluster: no instance runs")
+		return errors.New("testcluster: no instance is running")
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

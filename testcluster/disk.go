@@ -14,7 +14,7 @@ import (
 )
 
 // errDiskFails is what a disk that FailDisk broke says.
-var errDiskFails = errors.New("testcluster: the disk fails")
+var errDiskFails = errors.New("testcluster: injected disk failure")
 
 // faults are what a member's disk suffers; they outlive the member's crashes.
 type faults struct {
@@ -244,7 +244,7 @@ func (c *Cluster) LoseUnsynced(i int) {
 		return
 	}
 	if !c.crash(i, (*faultyDisk).tear) {
-		c.tb.Fatalf("testcluster: member %d is down already", i)
+		c.tb.Fatalf("testcluster: member %d is already down", i)
 	}
 }
 

@@ -11,7 +11,7 @@ func (c *Cluster) Instance(i int) *Client {
 		return c.ClientOn(i)
 	}
 	if c.front == nil {
-		c.tb.Fatalf("testcluster: instance %d is no member: it needs a cluster made WithGRPC", i)
+		c.tb.Fatalf("testcluster: instance %d is not a member: it needs a cluster made WithGRPC", i)
 	}
 	cfg := client.DefaultClientConfig()
 	for member := range c.roll.list() {

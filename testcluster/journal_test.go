@@ -24,7 +24,7 @@ func TestLogIsForFailures(t *testing.T) {
 				r.Errorf("it fails")
 			}
 			r.end()
-			if told := strings.Contains(r.text.String(), "there is a leader"); told != fails {
+			if told := strings.Contains(r.text.String(), "leader elected"); told != fails {
 				t.Errorf("a test of which failed is %v was told the members' log: %v", fails, told)
 			}
 		})

@@ -52,7 +52,7 @@ func checkBubble(tb testing.TB) {
 	tb.Helper()
 	t, ok := tb.(interface{ Deadline() (time.Time, bool) })
 	if ok && inBubble() && !ofBubble(t) {
-		tb.Fatalf("testcluster: New is called in a synctest bubble with the t of the test around it: " +
+		tb.Fatalf("testcluster: New was called in a synctest bubble with the outer test's t: " +
 			"give it the t that synctest.Test passes to its function")
 	}
 }
@@ -83,7 +83,7 @@ func checkSockets(tb testing.TB) {
 	for _, g := range goroutinesOf(ownBubble()) {
 		if strings.HasPrefix(g.state, "IO wait") {
 			tb.Fatalf("testcluster: a goroutine of this synctest bubble waits for a real socket or pipe, so that virtual time stands still: "+
-				"use a connection in memory (net.Pipe, bufconn, Cluster.Dial), or leave the bubble away\n%s", g.text)
+				"use an in-memory connection (net.Pipe, bufconn, Cluster.Dial), or run the test without synctest\n%s", g.text)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (c *Cluster) checkReleased() {
 		return
 	}
 	if c.countRunning() <= c.belong()/2 {
-		c.tb.Errorf("testcluster: RequireReleased cannot look: no majority of the members runs at the end of the test")
+		c.tb.Errorf("testcluster: RequireReleased cannot list the locks: the cluster has no quorum at the end of the test")
 		return
 	}
 	cl := c.Client()
@@ -53,7 +53,7 @@ func (c *Cluster) checkReleased() {
 		held, err := heldLocks(cl)
 		switch {
 		case err != nil:
-			c.tb.Errorf("testcluster: RequireReleased cannot look: %v", err)
+			c.tb.Errorf("testcluster: RequireReleased cannot list the locks: %v", err)
 			return
 		case len(held) == 0:
 			return

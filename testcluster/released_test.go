@@ -60,6 +60,6 @@ func TestRequireReleasedWithoutAMajority(t *testing.T) {
 		c.CrashLeader()
 		c.CrashLeader()
 		r.end()
-		r.wants(t, true, "no majority")
+		r.wants(t, true, "no quorum")
 	})
 }

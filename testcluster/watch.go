@@ -48,7 +48,7 @@ func (c *Cluster) judge() {
 	report := c.watch.recorder.History().Check(history.Bounds{Late: time.Hour})
 	for _, v := range report.Violations {
 		if !c.watch.partial.Load() || slices.Contains(tokenRules, v.Rule) {
-			c.tb.Errorf("testcluster: the cluster has broken a promise to its clients: %v", v)
+			c.tb.Errorf("testcluster: the cluster violated a guarantee: %v", v)
 		}
 	}
 }

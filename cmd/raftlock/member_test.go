@@ -206,7 +206,7 @@ func TestRefusedChangeSaysWhy(t *testing.T) {
 	c.start("n1")
 	c.ready("n1")
 	s := &session{t: t, endpoints: c.clients["n1"]}
-	for name, why := range map[string]string{"n1": "is the only one that votes", "n9": `there is no member "n9"`} {
+	for name, why := range map[string]string{"n1": "is the only voter", "n9": `there is no member "n9"`} {
 		s.said.Reset()
 		if code, _ := s.run("member", "remove", name); code != exit.Failed || !strings.Contains(s.said.String(), why) {
 			t.Errorf("want exit code %d and %q:\n%s", exit.Failed, why, s.said.String())

@@ -133,7 +133,7 @@ func TestServeKeepsFilesForItself(t *testing.T) {
 	}
 	take("after")
 	c.stop("n1")
-	if said := c.runs["n1"].err.String(); !strings.Contains(said, "refuse a client connection") {
+	if said := c.runs["n1"].err.String(); !strings.Contains(said, "rejected a client connection") {
 		t.Errorf("the log does not say that connections are refused:\n%s", said)
 	}
 }
@@ -167,7 +167,7 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 			_ = conn.Close()
 		}
 		c.stop("n1")
-		if said := c.runs["n1"].err.String(); strings.Contains(said, "few files left") {
+		if said := c.runs["n1"].err.String(); strings.Contains(said, "almost out of file descriptors") {
 			t.Errorf("a flood at the %s port has used up the files:\n%s", port, said)
 		}
 	}

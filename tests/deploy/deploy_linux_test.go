@@ -46,7 +46,7 @@ func TestLongMembersAreScaled(t *testing.T) {
 	s := newSet(t)
 	for _, i := range []int{5, 0, 1} { // one after the other, and a client first
 		p := s.launch(i)
-		s.await(p.name+" waits", func() bool { return i == 5 || strings.Contains(p.log.String(), "the first start waits") })
+		s.await(p.name+" waits", func() bool { return i == 5 || strings.Contains(p.log.String(), "bootstrap is waiting") })
 		s.publish(p)
 	}
 	s.start(2, 3, 4)

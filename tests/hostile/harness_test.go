@@ -41,10 +41,10 @@ type member struct {
 }
 
 func (m *member) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("calls under way take too much memory")) && !m.closed.Swap(true) {
+	if bytes.Contains(line, []byte("calls under way use too much memory")) && !m.closed.Swap(true) {
 		close(m.full)
 	}
-	if bytes.Contains(line, []byte("handshakes take too much memory")) {
+	if bytes.Contains(line, []byte("handshakes use too much memory")) {
 		select {
 		case m.refused <- struct{}{}:
 		default:

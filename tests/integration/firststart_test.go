@@ -183,7 +183,7 @@ func TestLateFounderMakesNoSecondCluster(t *testing.T) {
 		}
 		time.Sleep(50 * tick)
 		_, err := c.Node(late).Members(limit(t, time.Second))
-		if err == nil || !strings.Contains(err.Error(), "[n1, n2] had other ones") {
+		if err == nil || !strings.Contains(err.Error(), "[n1, n2] previously used other directories") {
 			t.Errorf("the member says: %v", err)
 		}
 		for i := range 3 {

@@ -735,7 +735,7 @@ func TestLongWaitAtAMemberWithoutATable(t *testing.T) {
 	}, testcluster.WithGRPC())
 }
 
-// "A member was added: start it" is no advice for one who restarts a member weeks later.
+// "Member added; start it" is no advice for one who restarts a member weeks later.
 func TestRestartLogsNoOldChanges(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		restarted := follower(c)
@@ -747,7 +747,7 @@ func TestRestartLogsNoOldChanges(t *testing.T) {
 		c.Crash(restarted)
 		c.Restart(restarted)
 		<-c.Node(restarted).Ready()
-		if lines := strings.Count(clusterhooks.Of(c).LogText(), "a member was added"); lines != 3 {
+		if lines := strings.Count(clusterhooks.Of(c).LogText(), "member added"); lines != 3 {
 			t.Errorf("three members log one addition %d times", lines)
 		}
 	})

@@ -289,7 +289,7 @@ func TestNewcomerWarnsOfNoLostMajority(t *testing.T) {
 		defer c.MendDisk(newcomer)
 		c.Crash(down)
 		time.Sleep(15 * time.Second) // longer than a restart
-		if log := clusterhooks.Of(c).LogText(); !strings.Contains(log, `"a member cannot be reached" member=`+name(newcomer)) || strings.Contains(log, "has no majority") {
+		if log := clusterhooks.Of(c).LogText(); !strings.Contains(log, `"member is unreachable; check its process and the network" member=`+name(newcomer)) || strings.Contains(log, "no quorum: this member") {
 			t.Error("three of four voters are up: the new member must warn only of the fourth")
 		}
 	})

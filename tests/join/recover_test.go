@@ -29,7 +29,7 @@ func TestLiveRecoveryKeepsLocksAndOldVotersBecomeClients(t *testing.T) {
 		const pause = 5 * time.Second
 		voters, at := d.Settle(), d.Start("")
 		d.Settle()
-		wantRefusal(t, at.Recover(t.Context(), pause, false), "hears a leader")
+		wantRefusal(t, at.Recover(t.Context(), pause, false), "is connected to a leader")
 		held, err := client.Hold(t.Context(), at.Client(), "a", client.WithTTL(time.Minute))
 		check(t, err)
 		time.Sleep(time.Second)

@@ -270,7 +270,7 @@ func (w *world) stopWithBrokenLink(leaving []*testcluster.Instance, stays *testc
 	recoverAt(w.t, stays, leaving...)
 }
 
-var refusedForALeader = regexp.MustCompile("hears a leader|is the leader")
+var refusedForALeader = regexp.MustCompile("is connected to a leader|is the leader")
 
 // loseMajority kills most voters for good. Two operators recover at once, while an instance restarts.
 func (w *world) loseMajority() {

@@ -53,7 +53,7 @@ func (in *Instance) Leader() (name, clientAddress string) {
 // NoMember is the error of an operation that needs a node.
 func (in *Instance) NoMember(op string) error {
 	k := in.currentState()
-	return in.unavailable(op, cmp.Or(in.problem(&k), fmt.Sprintf("%s is no member now: ask the leader %s at %s",
+	return in.unavailable(op, cmp.Or(in.problem(&k), fmt.Sprintf("%s is not currently a member: ask the leader %s at %s",
 		k.Name, k.view.LeaderName, cmp.Or(k.view.LeaderClients, k.view.Leader))))
 }
 
@@ -94,7 +94,7 @@ func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*clie
 		return result, err
 	}
 	if ttl, pause := cmp.Or(req.NewTTL, s.DefaultTTL()), cmp.Or(s.in.cfg.InitPause, s.in.currentState().Pause); pause > 0 && ttl > pause {
-		s.in.longTTLs.Warn(s.in.log, time.Now(), "a lock is renewed for longer than the pause of a new cluster: raise InitPause, and give the next init or recovery a longer --pause",
+		s.in.longTTLs.Warn(s.in.log, time.Now(), "lock TTL exceeds the recovery pause; raise InitPause, and use a longer --pause for the next init or recovery",
 			"lock", req.LockID, "ttl", ttl, "pause", pause)
 	}
 	return result, nil

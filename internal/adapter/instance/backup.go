@@ -26,7 +26,7 @@ func (in *Instance) serveBackup(s raftlock.PeerStream, relay bool) {
 			return
 		}
 	}
-	refuse(s, &protocol.Message{Error: "no voter that can send a backup answers: use --data-dir on a voter's machine"})
+	refuse(s, &protocol.Message{Error: "no reachable voter can send a backup: use --data-dir on a voter's machine"})
 }
 
 // sendBackup returns false if it has sent nothing.

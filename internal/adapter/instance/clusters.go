@@ -44,7 +44,7 @@ func (in *Instance) judgeAnswers() {
 		}
 	})
 	if err != nil {
-		in.conflicts.Warn(in.log, time.Now(), "two clusters may grant the same locks", "reason", err)
+		in.conflicts.Warn(in.log, time.Now(), "split brain: two clusters may grant the same locks; stop one of them", "reason", err)
 	}
 }
 

@@ -31,7 +31,7 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message) error {
 	case in.cfg.Admits != nil && !in.cfg.Admits(from.Address):
 		return fmt.Errorf("the host of %q is not listed in Join; with certificate files, list all hosts, or one DNS name that all certificates have", from.Address)
 	case m.ClusterName != in.cfg.Node.ClusterName:
-		return fmt.Errorf("%s is of cluster %.64q, and %s of %q", from.Name, m.ClusterName, in.Name(), in.cfg.Node.ClusterName)
+		return fmt.Errorf("%s belongs to cluster %.64q, and %s to %q", from.Name, m.ClusterName, in.Name(), in.cfg.Node.ClusterName)
 	}
 	if err := speaksFor(s, from.Name, from.Address); err != nil {
 		return err

@@ -209,7 +209,7 @@ func Open(cfg Config) (*Instance, error) {
 	go func() {
 		defer close(in.done)
 		if in.life.End(in.life.Guard(in.run)); in.Err() != nil {
-			in.log.Error("instance has failed", "error", in.Err())
+			in.log.Error("instance failed", "error", in.Err())
 		}
 		in.closeErr = in.release()
 	}()

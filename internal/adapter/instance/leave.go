@@ -28,7 +28,7 @@ func (in *Instance) Leave() {
 	}
 	for in.hasSeat() && ctx.Err() == nil {
 		if !in.cfg.Ephemeral && !in.hasSuccessor(ctx) {
-			in.log.Info("this instance closes, and keeps its seat: it has no successor")
+			in.log.Info("shutting down as a voter: no replacement available")
 			return
 		}
 		_ = in.life.Pause(ctx, in.interval) // its error is the loop's condition
@@ -36,21 +36,21 @@ func (in *Instance) Leave() {
 	switch k := in.currentState(); {
 	case k.seat == nil && !(in.cfg.Ephemeral && k.Recovery.Stopped) || in.life.Ctx.Err() != nil:
 	case in.cfg.Ephemeral:
-		in.log.Warn("this instance closes with its seat and its log; if the cluster does not serve afterwards, run `raftlock recover --live`",
+		in.log.Warn("shutting down as a voter with ephemeral storage; if the cluster loses its quorum, run `raftlock recover --live`",
 			"reason", in.whySeatIsKept(&k), "timeout", in.cfg.LeaveTimeout)
 	default:
-		in.log.Warn("this instance closes, and keeps its seat: no successor was ready in time", "timeout", in.cfg.LeaveTimeout)
+		in.log.Warn("shutting down as a voter: no replacement was ready in time; restart this instance or start another", "timeout", in.cfg.LeaveTimeout)
 	}
 }
 
 func (in *Instance) whySeatIsKept(k *knowledge) string {
 	switch {
 	case !in.hasLeader(k):
-		return "most voters do not answer"
+		return "the cluster has no quorum"
 	case k.view.Voters() == 1:
-		return "it is the last voter, so all locks and job records go with its disk"
+		return "it is the last voter, so all locks and job records are lost with its disk"
 	case len(k.view.Missing) > 0:
-		return "the voter " + k.view.Missing[0] + " is silent"
+		return "the voter " + k.view.Missing[0] + " is unreachable"
 	case k.view.Protocol < autopilot.Protocol:
 		return "an instance runs an older build, which needs three voters"
 	}

@@ -27,7 +27,7 @@ func (in *Instance) logChanges() {
 	k, l := in.currentState(), &in.logged
 	if name := k.view.LeaderName; name != l.leader {
 		l.leader = name
-		in.log.Info("there is a leader", "term", k.view.Term, "leader", name)
+		in.log.Info("leader elected", "term", k.view.Term, "leader", name)
 	}
 	grace := initGrace
 	if k.KnowsCluster {
@@ -38,10 +38,10 @@ func (in *Instance) logChanges() {
 		l.waitsSince, l.warnedAt, l.knewCluster = time.Now(), time.Time{}, k.KnowsCluster
 	case waited >= grace && time.Since(l.warnedAt) >= warnInterval:
 		l.warnedAt = time.Now()
-		in.log.Warn("this instance waits for a cluster", "reason", why)
+		in.log.Warn("waiting for a cluster", "reason", why)
 	case waited >= in.reportTimeout() && !k.KnowsCluster && !l.askedForInit:
 		l.askedForInit = true
-		in.log.Info("this instance waits for a cluster", "reason", why)
+		in.log.Info("waiting for a cluster", "reason", why)
 	}
 }
 

@@ -79,7 +79,7 @@ func TestLogOfACleanRollout(t *testing.T) {
 					t.Errorf("the page warns of %q", warnings)
 				}
 			}
-			const leader = "level=INFO msg=\"there is a leader\"\n"
+			const leader = "level=INFO msg=\"leader elected\"\n"
 			want := strings.Repeat(leader, leaders) + `level=INFO msg=role role=client
 level=INFO msg=role role=member
 level=INFO msg=voters action=add
@@ -98,7 +98,7 @@ func TestLastingOutageWarns(t *testing.T) {
 		<-s.start("d", book.attach).Ready()
 		s.check(errors.Join(voters[0].Close(), voters[1].Close()))
 		time.Sleep(outageGrace + warnInterval/2)
-		if log := book.take(); strings.Count(log, `WARN msg="this instance waits for a cluster"`) != 1 {
+		if log := book.take(); strings.Count(log, `WARN msg="waiting for a cluster"`) != 1 {
 			t.Errorf("want one warning:\n%s", log)
 		}
 	})

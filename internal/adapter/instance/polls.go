@@ -28,7 +28,7 @@ func (in *Instance) resolve(ctx context.Context) ([]string, error) {
 	}
 	peer, client, sure := in.cfg.Relocate(ctx, listed, heard)
 	if peer != in.address() {
-		in.log.Info("this instance has found its address", "peer_address", peer)
+		in.log.Info("detected the advertised address", "peer_address", peer)
 	}
 	in.update(func(k *knowledge) { k.Address, k.clientAddress, k.located = peer, client, sure })
 	return listed, err

@@ -58,14 +58,14 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 			idle.Stop()
 			node.handOver(s, frame)
 		} else {
-			refuse(s, &bootstrap.Hello{Refusal: &bootstrap.Refusal{Text: "this instance is no member now"}})
+			refuse(s, &bootstrap.Hello{Refusal: &bootstrap.Refusal{Text: "this instance is not currently a member"}})
 		}
 		return
 	}
 	for ; err == nil; frame, err = c.Listen() {
 		question, refused := in.admit(s, frame)
 		if refused != nil {
-			in.refusals.Warn(in.log, time.Now(), "another instance was refused", "reason", refused)
+			in.refusals.Warn(in.log, time.Now(), "rejected another instance; check its configuration", "reason", refused)
 			refuse(s, in.refusal(refused))
 			return
 		}

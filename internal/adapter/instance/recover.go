@@ -109,7 +109,7 @@ func (in *Instance) stepAll(survivors []autopilot.Survivor, step protocol.Recove
 	all.Wait()
 	for _, s := range survivors {
 		if s.Err != nil {
-			return fmt.Errorf("the step %q has failed at %s: %w", step.Kind, s.Address, s.Err)
+			return fmt.Errorf("step %q failed at %s: %w", step.Kind, s.Address, s.Err)
 		}
 	}
 	return nil

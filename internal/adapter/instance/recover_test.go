@@ -173,7 +173,7 @@ func TestOldMajorityFindsTheRecoveredCluster(t *testing.T) {
 }
 
 func TestRecoveryRefusesWhatItsEndpointsContradict(t *testing.T) {
-	for want, endBoth := range map[string]bool{"is the leader": false, "still runs, and may have a log": true} {
+	for want, endBoth := range map[string]bool{"is the leader": false, "still running and may have a log": true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t)
 			all := s.found("a", "b", "c")
@@ -197,7 +197,7 @@ func TestRecoveryAtAnInstanceWithoutALogDoesNotDenyAnother(t *testing.T) {
 		o := w.operator()
 		o.Addresses, o.Lookup = []string{"d:1", "a:1"}, nil
 		_, err := o.Recover(w.within(time.Minute), protocol.RecoverRequest{Gone: []string{"a:1", "b:1", "c:1", "d:1", "e:1"}, DryRun: true})
-		if !strings.Contains(fmt.Sprint(err), "does not reach it") {
+		if !strings.Contains(fmt.Sprint(err), "cannot reach it") {
 			t.Errorf("it ends with %v", err)
 		}
 	})

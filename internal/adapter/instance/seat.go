@@ -79,7 +79,7 @@ func (in *Instance) followRoster(k *knowledge) error {
 	case ended != nil:
 		return ended
 	case id.Started && id.ClusterID != k.Cluster:
-		return fmt.Errorf("%w: the data directory has a member of another cluster than this instance has met", raftlock.ErrWrongCluster)
+		return fmt.Errorf("%w: the member in the data directory belongs to a different cluster than this instance", raftlock.ErrWrongCluster)
 	case own || k.view.Index <= id.JoinedAt: // an older view cannot know of this seat
 		return nil
 	}

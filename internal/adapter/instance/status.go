@@ -57,9 +57,9 @@ func (in *Instance) problem(k *knowledge) string {
 	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error
 		return "TLS with other instances fails" + because(unreached) + ": give all instances the same secret, or certificates of one CA"
 	case k.KnowsCluster:
-		return "no leader answers" + because(unreached) + ": bring most voters back; if they are gone for good, run `raftlock recover --live`"
+		return "no leader" + because(unreached) + ": restart voters to restore the quorum; if they are permanently lost, run `raftlock recover --live`"
 	case in.cfg.InitPause > 0:
-		return "no cluster was found, and none can be founded yet" + because(k.obstacle)
+		return "no cluster was found, and none can be bootstrapped yet" + because(k.obstacle)
 	}
 	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
 }
@@ -121,7 +121,7 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 	_, health.RaftLeaderAddress = s.in.Leader()
 	why := s.in.problem(&k)
 	if awaited != nil {
-		why = fmt.Sprintf("the voter %s is silent: this new instance waits until it is back or replaced", strings.Join(awaited, ", "))
+		why = fmt.Sprintf("this new instance waits until unreachable voters return or are replaced: %s", strings.Join(awaited, ", "))
 	}
 	if why == "" && ready {
 		s.in.annotate(health)

@@ -67,7 +67,7 @@ func (in *Instance) checkStep(step *protocol.RecoveryStep) error {
 	case step.Kind == protocol.StepAsk:
 		return nil
 	case in.knowsLeader(&k):
-		return errors.New("it hears a leader")
+		return errors.New("it is connected to a leader")
 	case step.Instance != k.ID || step.Seen != k.Recovery.ID:
 		return errors.New("another recovery has taken over")
 	case !chans.IsClosed(in.unique):
@@ -77,7 +77,7 @@ func (in *Instance) checkStep(step *protocol.RecoveryStep) error {
 	case step.Kind == protocol.StepInstall && k.Recovery.Choice.Instance == k.ID && step.Cluster != 0 && step.Cluster == cmp.Or(k.Cluster, step.Cluster):
 		return protocol.InitRequest{Pause: step.Pause, TokenAbove: step.TokenAbove}.Validate()
 	}
-	return fmt.Errorf("the step %.20q does not fit", step.Kind)
+	return fmt.Errorf("unexpected step %.20q", step.Kind)
 }
 
 func (in *Instance) takeStep(step *protocol.RecoveryStep) error {

@@ -43,7 +43,7 @@ func (t *nodeTransport) AddressOf(name string) string { return t.in.addressOf(na
 
 // BadAddress makes Node.AddMember refuse all: the leader would undo the change.
 func (*nodeTransport) BadAddress(string) string {
-	return "cannot be added by hand: with Join, the cluster chooses its members"
+	return "cannot be added manually: with Join, the cluster chooses its members"
 }
 
 // Serve does not wait for the seat to be published: a new node greets the voters at once, and they dial back.

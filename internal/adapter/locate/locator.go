@@ -105,7 +105,7 @@ func (l *Locator) ask(ctx context.Context, name string, missing []string) (strin
 	l.mu.Unlock()
 	switch {
 	case answer.Client == nil:
-		return "", fmt.Errorf("member %s is too old to tell its client address: upgrade it", name)
+		return "", fmt.Errorf("member %s is too old to report its client address: upgrade it", name)
 	case answer.ClientAddress == "":
 		return "", fmt.Errorf("member %s serves no clients: set ListenClient there", name)
 	}

@@ -21,7 +21,7 @@ type Founder struct {
 // No earlier roster has this cluster's ID, so the log can begin at a small index.
 func Found(ctx context.Context, disk storage.Storage, f Founder, o Options) error {
 	if o.Now.UnixMicro() > maxToken {
-		return errors.New("the clock is absurd: set it right")
+		return errors.New("the system clock is out of range: correct it")
 	}
 	const index = snapshot.FirstIndex + 1
 	s, node := Empty(f.Cluster), bootstrap.RandomID()

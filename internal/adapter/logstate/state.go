@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNeverServed is the error of Read for a storage without a log.
-var ErrNeverServed = errors.New("this member has never served, and knows no locks: use another member's directory")
+var ErrNeverServed = errors.New("this member has never served, and stores no locks: use another member's directory")
 
 // State is all that is known of the old cluster.
 type State struct {
@@ -37,8 +37,8 @@ func Read(disk storage.Storage) (*State, *storage.Identity, error) {
 		return nil, nil, err
 	}
 	if id := found.Identity; id != nil && !id.Started && found.Hard.GetTerm() > 1 { // it has taken Started back
-		return nil, nil, errors.New("this member has ended as a second cluster: use another member's directory; " +
-			"if it has met another cluster by mistake, correct the addresses, and let it serve again first")
+		return nil, nil, errors.New("this member was stopped because it formed a second cluster: use another member's directory; " +
+			"if it contacted another cluster by mistake, correct the addresses and restart it first")
 	}
 	if found.Identity == nil || !found.Identity.Started || found.Snapshot.GetIndex() == 0 {
 		return nil, nil, ErrNeverServed

@@ -59,7 +59,7 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 	case o.Pause != nil && *o.Pause < 0:
 		return nil, Report{}, fmt.Errorf("the pause %v is negative", *o.Pause)
 	case o.TokenAbove > maxToken || o.Now.UnixMicro() > maxToken:
-		return nil, Report{}, fmt.Errorf("the token or the clock is absurd: tokens would begin above %d", maxToken)
+		return nil, Report{}, fmt.Errorf("the token or the system clock is out of range: tokens would begin above %d", maxToken)
 	}
 	r := Report{
 		Name: name, Index: s.Header.Index, Term: s.Header.Term, LongestTTL: s.Traces.LongestTTL, Pause: max(DefaultPause, s.Traces.LongestTTL),

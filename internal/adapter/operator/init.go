@@ -34,7 +34,7 @@ func (o Operator) Init(ctx context.Context, req protocol.InitRequest) error {
 		})
 	})
 	if err == nil {
-		return o.awaitCluster(ctx, "the cluster is founded, but does not have its voters yet")
+		return o.awaitCluster(ctx, "the cluster is bootstrapped, but does not have all its voters yet")
 	}
 	ctx, cancel := context.WithTimeout(ctx, electionLimit)
 	defer cancel()

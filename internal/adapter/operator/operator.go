@@ -91,7 +91,7 @@ func withSilent(ctx context.Context, err error, answered, failed []heard) error 
 	if ctx.Err() == nil || len(answered) == 0 || len(failed) == 0 {
 		return err
 	}
-	return fmt.Errorf("%v; then the time ran out: %w", unanswered(failed), err)
+	return fmt.Errorf("%v; then timed out: %w", unanswered(failed), err)
 }
 
 func unanswered(failed []heard) error {

@@ -30,7 +30,7 @@ func (o Operator) Recover(ctx context.Context, req protocol.RecoverRequest) (pla
 	if err != nil || req.DryRun {
 		return plan, err
 	}
-	return plan, o.awaitCluster(ctx, "the cluster is recovered, but no endpoint hears its leader yet")
+	return plan, o.awaitCluster(ctx, "the cluster is recovered, but no endpoint has reached its leader yet")
 }
 
 func (r round) refuseLeader() error {
@@ -42,7 +42,7 @@ func (r round) refuseLeader() error {
 	if leads(first.Answer) {
 		does = "is the leader"
 	}
-	return fmt.Errorf("%s %s, so the cluster serves, or did so a moment ago", describe(first), does)
+	return fmt.Errorf("%s %s, so the cluster has a quorum, or had one a moment ago", describe(first), does)
 }
 
 // requireAllLogs refuses if the recovery would leave out an instance that the command can reach.
@@ -59,7 +59,7 @@ func (r round) requireAllLogs(ctx context.Context, c *protocol.Conversation, at 
 	}
 	for _, h := range others {
 		if !slices.ContainsFunc(plan.Survivors, func(s protocol.PlannedSurvivor) bool { return s.Name == h.Answer.From.Name }) {
-			return finalError{fmt.Errorf("%s still runs, and may have a log, but %s does not reach it: mend the network between them, or stop one of them",
+			return finalError{fmt.Errorf("%s is still running and may have a log, but %s cannot reach it: fix the network between them, or stop one of them",
 				describe(h), describe(at))}
 		}
 	}

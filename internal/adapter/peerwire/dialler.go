@@ -138,7 +138,7 @@ func (l *link) encrypt(ctx context.Context, config *tls.Config) error {
 	}
 	state := conn.ConnectionState()
 	if state.NegotiatedProtocol != alpn {
-		return errors.New("TLS handshake: the acceptor does not speak HTTP/2")
+		return errors.New("TLS handshake: the peer does not support HTTP/2")
 	}
 	defer context.AfterFunc(ctx, l.hangUp)()
 	first := make([]byte, 1)

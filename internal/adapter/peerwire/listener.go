@@ -21,7 +21,7 @@ func (l linkListener) Accept() (net.Conn, error) {
 		link, err := l.transport.admit(conn, true)
 		if err != nil {
 			_ = conn.Close() // first: until then, RemoteAddr may wait for the peer
-			l.transport.warn("refuse a connection", conn.RemoteAddr(), err)
+			l.transport.warn("rejected a connection", conn.RemoteAddr(), err)
 			continue
 		}
 		link.expireIn(l.transport.limits.opening)

@@ -154,5 +154,5 @@ func TestOversizedFirstFrameIsLogged(t *testing.T) {
 	call := callWithFrame()
 	binary.BigEndian.PutUint32(call[len(call)-4:], raftlock.MaxFrame+1)
 	sendRaw(t, addr, call)
-	waitUntil(t, "the log has a warning", func() bool { return strings.Contains(log.String(), "refuse a connection") })
+	waitUntil(t, "the log has a warning", func() bool { return strings.Contains(log.String(), "rejected a connection") })
 }

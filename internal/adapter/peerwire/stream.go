@@ -98,7 +98,7 @@ func (s *stream) SpeaksFor(name, addr string) error {
 		return nil
 	}
 	if err := s.speaksFor(name, addr); err != nil {
-		return fmt.Errorf("peerwire: %s does not speak for the member at %s: %w", s.peer, addr, err)
+		return fmt.Errorf("peerwire: %s is not authorized to act as the member at %s: %w", s.peer, addr, err)
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ type limits struct {
 
 var defaultLimits = limits{accepted: 256, opening: 10 * time.Second, lingering: time.Second}
 
-var errForeignConn = errors.New("peerwire: a connection that the listener did not make")
+var errForeignConn = errors.New("peerwire: the connection is not from this listener")
 
 // Transport is a raftlock.Transport over gRPC. Close must not be called from
 // within accept: it waits for it.
@@ -134,7 +134,7 @@ func build(cfg Config, limits limits) *Transport {
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.mu.links = make(map[*link]bool)
 	creds := newAcceptorCreds(t.tls, func(remote net.Addr, err error) {
-		t.warn("refuse a connection", remote, err)
+		t.warn("rejected a connection", remote, err)
 	})
 	t.server = grpc.NewServer(serverOptions(creds, limits)...)
 	t.server.RegisterService(&serviceDesc, t)
@@ -156,7 +156,7 @@ func (t *Transport) Serve(accept func(raftlock.PeerStream)) error {
 	t.accept = accept
 	t.work.Go(func() {
 		if err := t.server.Serve(linkListener{t.listener, t}); err != nil && !t.isClosed() {
-			t.log.Error("peer listener ended: no peer can connect any more", "error", err)
+			t.log.Error("peer listener failed, so no peer can connect; restart this member", "error", err)
 		}
 	})
 	return nil
@@ -326,7 +326,7 @@ func (t *Transport) makeRoom() {
 			continue // choose again: its host may show that it is a member
 		}
 		oldest.hangUp() // takes mu; until then, RemoteAddr may wait for the peer
-		t.warn("close a connection that is not known to be a member's", oldest.RemoteAddr(), errors.New("too many are open"))
+		t.warn("closing an unidentified connection", oldest.RemoteAddr(), errors.New("too many are open"))
 	}
 }
 

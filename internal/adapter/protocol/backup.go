@@ -44,7 +44,7 @@ func ReceiveParts(s raftlock.PeerStream, w io.Writer) error {
 		frame, err := s.Recv()
 		switch {
 		case err != nil:
-			return fmt.Errorf("the backup has broken off: %w", err)
+			return fmt.Errorf("the backup was interrupted: %w", err)
 		case len(frame) == 0 || frame[0] != backupPart && frame[0] != backupEnd:
 			return errors.New("a part of the backup is malformed")
 		case frame[0] == backupEnd:

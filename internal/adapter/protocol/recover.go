@@ -25,10 +25,10 @@ const maxGoneBytes = 6 << 10
 // Validate refuses values that no recovery can use.
 func (r RecoverRequest) Validate() error {
 	if n := len(strings.Join(r.Gone, `","`)); n > maxGoneBytes {
-		return fmt.Errorf("the list of those that are gone has %d bytes, and may have %d: take their addresses out of DNS", n, maxGoneBytes)
+		return fmt.Errorf("the --gone list has %d bytes, but at most %d are allowed: remove those addresses from DNS", n, maxGoneBytes)
 	}
 	if slices.Contains(r.Gone, "") {
-		return errors.New("the list of those that are gone has an empty entry")
+		return errors.New("the --gone list has an empty entry")
 	}
 	return InitRequest{Pause: r.Pause, TokenAbove: r.TokenAbove}.Validate()
 }

@@ -177,7 +177,7 @@ func readBackup(name string) (*logstate.State, error) {
 	defer func() { _ = file.Close() }() // it was only read
 	s, err := logstate.ReadSnapshot(bufio.NewReader(file))
 	if err != nil {
-		return nil, fmt.Errorf("%s is no backup that this version can read: %w", name, err)
+		return nil, fmt.Errorf("%s is not a backup that this version can read: %w", name, err)
 	}
 	return s, nil
 }

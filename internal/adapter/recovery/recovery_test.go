@@ -253,9 +253,9 @@ func TestWhatIsRefused(t *testing.T) {
 		"not the data directory":   refused(recovery.Recover(ctx, fresh.Dir, now)),
 		"is not empty":             refused(recovery.Restore(ctx, file, recovery.Target{Dir: s.dir("n1"), Name: "n1"}, now)),
 		"not among the members":    refused(recovery.Restore(ctx, file, recovery.Target{Dir: fresh.Dir, Name: "n9"}, now)),
-		"is no backup":             refused(recovery.Restore(ctx, file+".cut", fresh, now)),
+		"is not a backup":          refused(recovery.Restore(ctx, file+".cut", fresh, now)),
 		"is negative":              refused(recovery.Restore(ctx, file, fresh, recovery.Options{Now: now.Now, Pause: new(-time.Second)})),
-		"absurd":                   refused(recovery.Restore(ctx, file, fresh, recovery.Options{Now: now.Now, TokenAbove: 1 << 62})),
+		"out of range":             refused(recovery.Restore(ctx, file, fresh, recovery.Options{Now: now.Now, TokenAbove: 1 << 62})),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)

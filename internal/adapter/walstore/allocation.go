@@ -56,7 +56,7 @@ func (s *Store) reopenWAL(base mark) error {
 	if err := s.fds.retry(func() error { return s.tryReopenWAL(base) }); err != nil {
 		return err
 	}
-	s.log.Info("wal: the log can begin its next segment again")
+	s.log.Info("wal: segment preallocation works again")
 	return nil
 }
 

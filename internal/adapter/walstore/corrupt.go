@@ -9,9 +9,9 @@ import (
 )
 
 // The operator reads this at three in the morning: it says what not to do, too.
-const remedy = "nothing was changed; do not delete single files: put back exactly what was lost, " +
-	"or move the directory away for inspection, have the member replaced (Node.ReplaceMember at a member that runs, " +
-	"or raftlock member replace NAME), and start it with an empty one"
+const remedy = "nothing was changed; do not delete individual files: restore exactly what was lost, " +
+	"or move the directory away for inspection, replace the member (Node.ReplaceMember on a running member, " +
+	"or raftlock member replace NAME), and start it with an empty directory"
 
 // corrupt is the error for a file or directory that is wrong as a whole. What
 // only a newer version can have written is none of that.
@@ -38,7 +38,7 @@ const maxFile = 1 << 30
 // readWhole reads the identity or a segment. A damaged size must not take all memory: that ends the host.
 func readWhole(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && info.Size() > maxFile {
-		return nil, corruptFile(path, "%d bytes are too many for such a file", info.Size())
+		return nil, corruptFile(path, "the file is too large: %d bytes", info.Size())
 	}
 	return os.ReadFile(path)
 }

@@ -114,7 +114,7 @@ func (s *Store) checkLock() error {
 	}
 	found, err := os.Stat(filepath.Join(s.dir, lockName))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(held, found) {
-		return fmt.Errorf("the data directory %s, or its %s, was deleted or replaced while in use: start again", s.dir, lockName)
+		return fmt.Errorf("the data directory %s, or its %s, was deleted or replaced while in use: restart the member", s.dir, lockName)
 	}
 	return err
 }

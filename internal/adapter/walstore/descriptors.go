@@ -20,12 +20,12 @@ func (d descriptors) retry(step func() error) error {
 	if d.pause == nil || !lacksDescriptors(err) {
 		return err
 	}
-	d.log.Warn("no file descriptor is free: this member writes nothing until there are some; raise ulimit -n", "error", err)
+	d.log.Warn("out of file descriptors, so disk writes are blocked; raise ulimit -n", "error", err)
 	for lacksDescriptors(err) && d.pause() {
 		err = step()
 	}
 	if err == nil {
-		d.log.Info("file descriptors are free again")
+		d.log.Info("file descriptors are available again")
 	}
 	return err
 }

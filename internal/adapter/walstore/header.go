@@ -29,11 +29,11 @@ func (h header) encode() []byte {
 
 func decodeHeader(b []byte) (header, error) {
 	if len(b) < len(headerMagic)+4 || string(b[:len(headerMagic)]) != headerMagic {
-		return header{}, fmt.Errorf("not the log of raftlock")
+		return header{}, fmt.Errorf("not a raftlock log")
 	}
 	b = b[len(headerMagic):]
 	if v := binary.BigEndian.Uint32(b); v != headerVersion {
-		return header{}, fmt.Errorf("%w: log format %d, this one knows %d", raftlock.ErrUnknownFormat, v, headerVersion)
+		return header{}, fmt.Errorf("%w: log format %d, this version supports %d", raftlock.ErrUnknownFormat, v, headerVersion)
 	}
 	if b = b[4:]; len(b) != 16 {
 		return header{}, fmt.Errorf("header of %d bytes", headerSize-16+len(b))

@@ -76,10 +76,10 @@ func decodeIdentity(file []byte) (raftlock.Identity, error) {
 		return id, fmt.Errorf("checksum %q, computed %q", wrapper.Checksum, sum)
 	}
 	if wrapper.Format != identityFormat {
-		return id, fmt.Errorf("%w: format %d, this one knows %d", raftlock.ErrUnknownFormat, wrapper.Format, identityFormat)
+		return id, fmt.Errorf("%w: format %d, this version supports %d", raftlock.ErrUnknownFormat, wrapper.Format, identityFormat)
 	}
 	if again, err := wrapIdentity(wrapper.Identity); err != nil || !bytes.Equal(again, file) {
-		return id, errors.New("not written as this format writes it")
+		return id, errors.New("the encoding is not canonical")
 	}
 	dec := json.NewDecoder(bytes.NewReader(wrapper.Identity))
 	dec.DisallowUnknownFields() // whose meaning could be that this build must not start

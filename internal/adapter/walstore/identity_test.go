@@ -123,7 +123,7 @@ func TestLoadRefusesAHugeFile(t *testing.T) {
 	for _, name := range []string{identityName, filepath.Join(walName, firstSegment)} {
 		dir := writeDir(t, map[string][]byte{firstSegment: w.buf})
 		must(t, os.Truncate(filepath.Join(dir, name), 1<<30+1))
-		if _, err := tryLoad(t, dir); !errors.Is(err, raftlock.ErrCorrupt) || !strings.Contains(err.Error(), name+": 1073741825 bytes") {
+		if _, err := tryLoad(t, dir); !errors.Is(err, raftlock.ErrCorrupt) || !strings.Contains(err.Error(), name+": the file is too large: 1073741825 bytes") {
 			t.Errorf("%s: error %.200v", name, err)
 		}
 	}

@@ -52,7 +52,7 @@ func (d *InstanceDir) Load() ([]byte, error) {
 	var wrapper identityFile
 	switch {
 	case json.Unmarshal(file, &wrapper) != nil || wrapper.Checksum != identityChecksum(wrapper.Format, wrapper.Identity):
-		return nil, fmt.Errorf("%w: %s is damaged: if the cluster serves, empty the directory", raftlock.ErrCorrupt, path)
+		return nil, fmt.Errorf("%w: %s is damaged: if the cluster has a quorum, empty the directory", raftlock.ErrCorrupt, path)
 	case wrapper.Format != identityFormat:
 		return nil, fmt.Errorf("%w: %s has format %d", raftlock.ErrUnknownFormat, path, wrapper.Format)
 	}

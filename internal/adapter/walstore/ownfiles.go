@@ -26,7 +26,7 @@ func refuseForeignFiles(dir string) error {
 	}
 	for _, file := range files {
 		if name := file.Name(); file.IsDir() || !segmentName.MatchString(name) && !scratchName.MatchString(name) {
-			return fmt.Errorf("%q is no file of raftlock, and lies where the log belongs: move it, or give raftlock a directory of its own", filepath.Join(dir, name))
+			return fmt.Errorf("unexpected file %q in the log directory: move it, or give raftlock its own directory", filepath.Join(dir, name))
 		}
 	}
 	return err

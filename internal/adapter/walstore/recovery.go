@@ -61,7 +61,7 @@ func (s *Store) openWAL() (raftlock.Recovered, error) {
 // repairLastWrite mends what a crash has left of the last write.
 func (s *Store) repairLastWrite(found *scan) error {
 	for _, l := range found.lengths {
-		s.log.Warn("wal: restoring the length of a record in the last write; nothing is lost. If there was no power cut, check this disk",
+		s.log.Warn("wal: repairing a record length in the last write; check the disk unless there was a power failure",
 			"path", l.path, "offset", l.offset)
 		if err := l.repair(); err != nil {
 			return err
@@ -71,7 +71,7 @@ func (s *Store) repairLastWrite(found *scan) error {
 	if t == nil {
 		return nil
 	}
-	s.log.Warn("wal: cutting off a write that a crash has torn; it was never acknowledged",
+	s.log.Warn("wal: truncating an incomplete last write; check the disk unless there was a crash",
 		"path", t.path, "offset", t.offset)
 	return t.repair()
 }
@@ -106,15 +106,15 @@ func (s *Store) chooseSnapshot(found *scan) (kept []mark, err error) {
 			return nil, err
 		}
 		if err != nil {
-			s.log.Error("snapshot: the file is damaged, trying the one before it", "err", err)
+			s.log.Error("snapshot file is damaged; trying the previous one", "err", err)
 			if first == nil {
 				first = err
 			}
 			continue
 		}
 		if first != nil {
-			s.log.Error("snapshot: the log stands on an older one, as the newest is damaged; nothing is lost, "+
-				"but look after this disk", "index", m.index)
+			s.log.Error("recovered from an older snapshot and the log, because the newest snapshot is damaged; "+
+				"check the disk", "index", m.index)
 		}
 		if older := s.older(found, marks[:i]); older != nil {
 			kept = append(kept, *older)
@@ -122,7 +122,7 @@ func (s *Store) chooseSnapshot(found *scan) (kept []mark, err error) {
 		return append(kept, m), nil
 	}
 	if first == nil {
-		first = corruptFile(s.walDir(), "the log does not go on from any snapshot that it names: segments are missing")
+		first = corruptFile(s.walDir(), "the log does not continue from any of its snapshots: segments are missing")
 	}
 	return nil, first
 }

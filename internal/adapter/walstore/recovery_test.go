@@ -246,7 +246,7 @@ func TestLoadRefusesASnapshotWithoutTheEntriesBehindIt(t *testing.T) {
 	for i, seg := range segments[:len(segments)-1] {
 		must(t, os.Remove(seg.path))
 		if segments[i+1].index > 20 {
-			refusesUnchanged(t, dir, "does not go on from any snapshot")
+			refusesUnchanged(t, dir, "does not continue from any of its snapshots")
 			continue
 		}
 		copied := filepath.Join(testsize.MemoryDir(t), "d")

@@ -130,7 +130,7 @@ func listSegments(dir string) ([]segment, error) {
 		segments = append(segments, seg)
 	}
 	if len(segments) == 0 {
-		return nil, corruptFile(dir, "no segment of the log in it")
+		return nil, corruptFile(dir, "contains no log segment")
 	}
 	if first := segments[0]; (first.seq == 0) != (first.index == 0) {
 		return nil, corruptFile(first.path, "segment %d begins with entry %d by its name", first.seq, first.index)
@@ -221,7 +221,7 @@ func (s *scan) takeHeader(payload []byte) error {
 		return err
 	}
 	if s.header != (header{}) && s.header != h {
-		return errors.New("the segment is of another member's log")
+		return errors.New("the segment belongs to another member's log")
 	}
 	s.header = h
 	return nil

@@ -123,7 +123,7 @@ func (k *sink) commit(ctx context.Context) error {
 		return err
 	}
 	if at, err := s.readBack(untilDone{ctx, k.file}, k.mark); err != nil {
-		return fmt.Errorf("%s does not read back: offset %d: %w", filepath.Base(k.path), at, err)
+		return fmt.Errorf("%s cannot be read back: offset %d: %w", filepath.Base(k.path), at, err)
 	}
 	if err := k.file.Close(); err != nil { // Windows renames no open file
 		return err

@@ -173,13 +173,13 @@ func (s *Store) load() (raftlock.Recovered, error) {
 	}
 	switch {
 	case s.identity == nil && hasLog:
-		return raftlock.Recovered{}, corruptFile(s.identityPath(), "missing beside a log")
+		return raftlock.Recovered{}, corruptFile(s.identityPath(), "missing, although a log exists")
 	case s.identity == nil:
 		return raftlock.Recovered{}, nil
 	case len(s.identity.Members) == 0: // a log beside it is one that Bootstrap had not finished
 		return raftlock.Recovered{Identity: cloneIdentity(*s.identity)}, nil
 	case !hasLog: // a member that votes without the log that it acknowledged breaks every promise
-		return raftlock.Recovered{}, corruptFile(s.walDir(), "missing beside the identity of a member that had it")
+		return raftlock.Recovered{}, corruptFile(s.walDir(), "missing, although the member's identity shows that it existed")
 	}
 	return s.openWAL()
 }

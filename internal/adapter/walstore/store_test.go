@@ -324,7 +324,7 @@ func TestLoggerHearsOfARepair(t *testing.T) {
 	_, err = logged.Load()
 	must(t, err)
 	must(t, logged.Close())
-	if !strings.Contains(out.String(), segment) || !strings.Contains(out.String(), "torn") {
+	if !strings.Contains(out.String(), segment) || !strings.Contains(out.String(), "incomplete last write") {
 		t.Errorf("logged %q", out.String())
 	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 )
 
 // noNextSegment is what etcd logs if it cannot allocate the next segment. It never tries again.
@@ -45,7 +47,10 @@ func (c slogCore) Write(entry zapcore.Entry, fields []zapcore.Field) error {
 	message := "wal: " + entry.Message
 	if entry.Message == noNextSegment {
 		c.allocationFailed.Store(true)
-		message += "; make room, or this member ends when its present segment is full"
+		message += "; free disk space, or this member will fail when its current segment is full"
+	}
+	if entry.Message == "slow fdatasync" && runqueue.Delay() >= runqueue.Busy {
+		message += "; the host is busy, so the cause may be the CPU and not the disk"
 	}
 	c.log.Log(context.Background(), slogLevel(entry.Level), message, slogArgs(fields)...)
 	return nil

@@ -263,9 +263,9 @@ func (l *Listener) makeRoom(groups map[string]*list.List, n, keep int) (refusals
 			break
 		}
 		oldest := largest.Front().Value.(*Conn)
-		why := "room runs out, and it has not used a lock yet"
+		why := "near the connection limit, and this one has not used a lock yet"
 		if l.side { // nothing claims these connections, so it may be in use
-			why = "room runs out, and it is the oldest of its host"
+			why = "near the connection limit, and this one is the oldest of its host"
 		}
 		refusals = append(refusals, refusal{oldest.Conn, why + ": look for clients that open too many connections", []any{"group", oldest.group}})
 		oldest.forget()

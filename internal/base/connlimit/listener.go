@@ -155,7 +155,7 @@ func (l *Listener) place(accepted net.Conn) (_ *Conn, refusals []refusal) {
 	}
 	switch open := len(l.mu.open); {
 	case files.last, files.low && (!l.side || uint64(open) >= min(maxProbes, files.limit/probeShare)):
-		why := "this process has few files left to open: raise its limit (ulimit -n), or look for clients that open too many connections"
+		why := "this process is almost out of file descriptors: raise its limit (ulimit -n), or look for clients that open too many connections"
 		return nil, append(refusals, refusal{accepted, why, []any{"file_limit", files.limit, "open_connections", open}})
 	case open >= l.max:
 		return nil, append(refusals, refusal{accepted, "too many are open: look for clients that open too many, or raise --memory if it is set", []any{"open_connections", open}})
@@ -177,7 +177,7 @@ func (l *Listener) refuse(r refusal) {
 	defer l.mu.Unlock()
 	l.mu.refused++
 	if now := time.Now(); l.mu.logged.IsZero() || now.Sub(l.mu.logged) >= quiet {
-		l.log.Warn("refuse a client connection: "+r.why, append(r.more, "address", l.Addr(), "client", ClientAddr(r.conn.RemoteAddr()), "refused", l.mu.refused)...)
+		l.log.Warn("rejected a client connection: "+r.why, append(r.more, "address", l.Addr(), "client", ClientAddr(r.conn.RemoteAddr()), "refused", l.mu.refused)...)
 		l.mu.logged, l.mu.refused = now, 0
 	}
 }

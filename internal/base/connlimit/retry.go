@@ -72,7 +72,7 @@ func (l *retrying) warn(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now := time.Now(); l.logged.IsZero() || now.Sub(l.logged) >= quiet {
-		l.log.Warn("cannot accept a connection, and will try again: check the memory and the open files of this machine",
+		l.log.Warn("failed to accept a connection, retrying; check this machine's memory and open files",
 			"address", l.Addr(), "error", err)
 		l.logged = now
 	}

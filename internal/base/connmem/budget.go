@@ -137,7 +137,7 @@ func (b *Budget) ranking() (shares []share, total int64) {
 // warn logs at most once a minute. The caller has mu.
 func (b *Budget) warn(caller string, bytes int64) {
 	if now := time.Now(); b.logged.IsZero() || now.Sub(b.logged) >= quiet {
-		b.log.Warn("close client connections: "+b.what+" take too much memory; look at the client that takes most",
+		b.log.Warn("closing client connections: "+b.what+" use too much memory; check the client that uses the most",
 			"client", caller, "bytes", bytes, "limit", b.limit)
 		b.logged = now
 	}

@@ -28,13 +28,13 @@ func Retry[T any](ctx context.Context, log *slog.Logger, try func() (T, error)) 
 			return result, err
 		}
 		if log != nil && time.Since(logged) >= quiet {
-			log.Warn("the start waits for a name that DNS does not know yet; if that lasts, check its spelling", "name", lookup.Name, "error", err)
+			log.Warn("waiting for DNS to resolve the listen address; if this persists, check its spelling", "name", lookup.Name, "error", err)
 			logged = time.Now()
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return result, fmt.Errorf("DNS does not know %q yet: %w: %w", lookup.Name, err, ctx.Err())
+			return result, fmt.Errorf("DNS cannot resolve %q yet: %w: %w", lookup.Name, err, ctx.Err())
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (s Setting) clean(text string) (string, error) {
 	case !s.Path:
 		return text, nil
 	case strings.IndexAny(text, `"'`) == 0:
-		return "", errors.New("the path begins with a quote that does not end")
+		return "", errors.New("the path has an unterminated quote")
 	}
 	return ExpandHome(text)
 }

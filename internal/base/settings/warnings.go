@@ -28,7 +28,7 @@ func Warnings() (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("the variable %q is unknown, and has no effect: did you mean %s?", name, meant.Variable()))
 		case meant.Name != "secret" && meant.Name != "lock" && trailingComment.MatchString(value): // a secret may have comments, and the command sets the lock
 			warnings = append(warnings, name+` ends in a "# comment", which counts as part of its value: env files of Docker and systemd need comments on their own lines. `+
-				"If the value is meant, or a member already has data under it, put it in quotes")
+				"If the value is intended, or a member already has data under it, put it in quotes")
 		case meant.Path && (value != parse.Unquote(value) || value[0] == '~') && exists(value):
 			warnings = append(warnings, name+" is taken literally, with its quotes, spaces or ~, because such a path exists: move it to where it belongs")
 		}

@@ -103,7 +103,7 @@ func Recovery(asked []Survivor, gone []string, empty bool) (Plan, error) {
 		return Plan{}, err
 	}
 	if p.Survivors[0].Log.Index == 0 && !empty {
-		return Plan{}, errors.New("no instance has a log: restore a backup, or give --empty to go on without the locks and job records")
+		return Plan{}, errors.New("no instance has a log: restore a backup, or pass --empty to continue without the locks and job records")
 	}
 	return p, nil
 }
@@ -120,13 +120,13 @@ func (p *Plan) checkNeed(voters []Seat) error {
 		case s.Report.Protocol < Protocol:
 			return fmt.Errorf("%s runs an older build: upgrade or stop it", s.Report.Name)
 		case s.HasLeader:
-			return fmt.Errorf("%s hears a leader, so the cluster serves, or did so a moment ago", s.Report.Name)
+			return fmt.Errorf("%s is connected to a leader, so the cluster has a quorum, or had one a moment ago", s.Report.Name)
 		case slices.ContainsFunc(voters, func(v Seat) bool { return v.Node == s.Report.Node }):
 			running++
 		}
 	}
 	if running > len(voters)/2 {
-		return fmt.Errorf("%d of %d voters answer, which is a majority: check their disks, and the network between them", running, len(voters))
+		return fmt.Errorf("%d of %d voters answer, which is a quorum: check their disks, and the network between them", running, len(voters))
 	}
 	return nil
 }
@@ -149,7 +149,7 @@ func (p *Plan) checkGone(answers []Answer, voters []Seat, gone []string) error {
 	if missing == nil {
 		return nil
 	}
-	return fmt.Errorf("no answer from %s. If you can, start them again. Otherwise make sure that they are off for good, and add --gone %s",
+	return fmt.Errorf("no answer from %s. If you can, restart them to restore the quorum. Otherwise make sure that they are permanently stopped, and add --gone %s",
 		strings.Join(described, ", "), strings.Join(missing, ","))
 }
 
@@ -158,8 +158,8 @@ func (p *Plan) checkChoices(gone []string) error {
 	for _, s := range p.Survivors {
 		c := s.Attempt.Choice
 		if c.Instance != 0 && !p.has(func(r *Report) bool { return r.ID == c.Instance }) && !slices.Contains(gone, c.Label) {
-			return fmt.Errorf("an earlier recovery has chosen an instance that does not answer, and that may serve. "+
-				"Make sure that it is off for good, and add --gone %s", c.Label)
+			return fmt.Errorf("an earlier recovery chose an instance that is unreachable, and may be serving. "+
+				"Make sure that it is permanently stopped, and add --gone %s", c.Label)
 		}
 	}
 	return nil

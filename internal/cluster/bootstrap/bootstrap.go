@@ -52,7 +52,7 @@ type Bootstrap struct {
 }
 
 // errNotYet says that the members do not agree yet.
-var errNotYet = errors.New("not all members are here")
+var errNotYet = errors.New("not all members are reachable")
 
 // New returns the bootstrap of a member with this identity. Open calls it.
 func New(cfg *Config, id storage.Identity) *Bootstrap {

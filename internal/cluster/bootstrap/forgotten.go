@@ -60,7 +60,7 @@ func checkMostDisksStay(formed *storage.Identity) error {
 			}
 		}
 		if len(lost) > len(was.Members)/2 {
-			return obstacle{fmt.Sprintf("%s had other ones, and may have granted locks; put those back", membership.NameList(lost))}
+			return obstacle{fmt.Sprintf("%s previously used other directories, and may have granted locks; restore those", membership.NameList(lost))}
 		}
 	}
 	return nil
@@ -77,7 +77,7 @@ func checkWayBack(mine *storage.Identity, theirs *Hello) error {
 			break
 		}
 		if was.Members[theirs.Name].Incarnation != theirs.Incarnation {
-			return obstacle{fmt.Sprintf("%s is back on one that was replaced; give it the newer one, or an empty one", theirs.Name)}
+			return obstacle{fmt.Sprintf("%s uses a directory that was replaced; give it the newer one, or an empty one", theirs.Name)}
 		}
 	}
 	return nil

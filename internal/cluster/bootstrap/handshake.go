@@ -174,13 +174,13 @@ func Refused(format string, args ...any) error {
 func (h *Hello) verify(theirs *Hello) error {
 	switch {
 	case theirs.Protocol < oldestProtocol:
-		return Refused("%s speaks protocols up to %d, this member %d and newer: upgrade it first", theirs.Name, theirs.Protocol, oldestProtocol)
+		return Refused("%s supports protocols up to %d, but this member needs %d or newer: upgrade it first", theirs.Name, theirs.Protocol, oldestProtocol)
 	case theirs.Entries < int(command.OldestFormat):
 		return Refused("%s reads log entries up to format %d, this member writes %d and newer: upgrade it first", theirs.Name, theirs.Entries, command.OldestFormat)
 	case theirs.ClusterName != h.ClusterName:
-		return Refused("%s is of cluster %q, this member of %q", theirs.Name, theirs.ClusterName, h.ClusterName)
+		return Refused("%s belongs to cluster %q, but this member to %q", theirs.Name, theirs.ClusterName, h.ClusterName)
 	case theirs.Target != h.Name:
-		return Refused("%s means to reach %q, this is %q: check the peer addresses", theirs.Name, theirs.Target, h.Name)
+		return Refused("%s tried to reach %q, but this is %q: check the peer addresses", theirs.Name, theirs.Target, h.Name)
 	case theirs.Name == h.Name, h.Members == nil && !slices.Contains(h.Initial, theirs.Name):
 		return h.Stranger(theirs)
 	case theirs.Incarnation == 0: // no member has it, but every empty place
@@ -196,7 +196,7 @@ func (h *Hello) Stranger(theirs *Hello) error {
 // Unknown refuses a peer of whose place this member knows nothing.
 func (h *Hello) Unknown(theirs *Hello) error {
 	if theirs.Members == nil && h.told {
-		return fmt.Errorf("%w: this member has not caught up, and does not know whether %q has a place", ErrTooEarly, theirs.Name)
+		return fmt.Errorf("%w: this member has not caught up, and does not know whether %q is a member", ErrTooEarly, theirs.Name)
 	}
 	return h.Stranger(theirs)
 }
@@ -226,9 +226,9 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 func (h *Hello) verifyForeign(theirs *Hello) error {
 	switch {
 	case h.isSplitFrom(theirs):
-		return fmt.Errorf("%w: %s is of a cluster %q (id %x) that knows member %q, and not with this data directory, which has made "+
-			"a cluster of its own (id %x); with all present members in InitialCluster, %s; if the two have nothing to do with each other, "+
-			"give them other cluster names", ErrSplit, theirs.Name, h.ClusterName, theirs.ClusterID, h.Name, h.ClusterID, diskLostRemedy(h.Name))
+		return fmt.Errorf("%w: %s belongs to a cluster %q (id %x) that knows member %q with a different data directory; this directory has formed "+
+			"a cluster of its own (id %x); with all current members in InitialCluster, %s; if the two clusters are unrelated, "+
+			"give them different cluster names", ErrSplit, theirs.Name, h.ClusterName, theirs.ClusterID, h.Name, h.ClusterID, diskLostRemedy(h.Name))
 	case theirs.isSplitFrom(h):
 		return fmt.Errorf("%w: the data directory of member %q is not the one that this cluster knows, and has made a cluster of its own (id %x)",
 			ErrPeerDiskLost, theirs.Name, theirs.ClusterID)
@@ -285,7 +285,7 @@ func (h *Hello) verifyThem(theirs *Hello) error {
 	case theirs.Members == nil && !known:
 		return h.Unknown(theirs)
 	case theirs.Members == nil && m.Incarnation == 0:
-		return fmt.Errorf("%w: member %q has not come yet", ErrVacant, theirs.Name)
+		return fmt.Errorf("%w: member %q has not joined yet", ErrVacant, theirs.Name)
 	case theirs.Members == nil && !h.Started:
 		return Refused("%s", anotherDirectory(theirs.Name))
 	case theirs.Members == nil || known && theirs.MembersAt == h.MembersAt:
@@ -313,15 +313,15 @@ var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost
 // diskLostRemedy is what the operator of a member that lost its disk can do,
 // whichever side finds out.
 func diskLostRemedy(name string) string {
-	return fmt.Sprintf("put that directory back, or call ReplaceMember(%q) at a member that runs "+
-		"(raftlock member replace %s) and start this one again, with an empty data directory; "+
-		"if most disks are lost, use raftlock recover instead (docs/guides/disasters.md)", name, name)
+	return fmt.Sprintf("restore that directory, or call ReplaceMember(%q) on a running member "+
+		"(raftlock member replace %s) and restart this one with an empty data directory; "+
+		"if the quorum is permanently lost, use raftlock recover instead (docs/guides/disasters.md)", name, name)
 }
 
 // anotherDirectory says of the first start that a disk was lost in it, see isVoid.
 func anotherDirectory(name string) string {
-	return fmt.Sprintf("member %q has another data directory than when this first start began; the first start begins anew by itself "+
-		"when all members are up; if it does not, more than half of the directories are other ones: "+
+	return fmt.Sprintf("the data directory of member %q changed during the bootstrap; the bootstrap restarts automatically "+
+		"when all members are up; if it does not, more than half of the directories have changed: "+
 		"empty all data directories if no member has ever served, or see docs/guides/disasters.md", name)
 }
 
@@ -366,7 +366,7 @@ func (h *Hello) CheckAnswer(answer *Hello, target string) error {
 	case r.Removed:
 		return fmt.Errorf("%w: by %s: %s; %s", membership.Removed(r.PlaceKept), target, r.Text, membership.RemovedRemedy)
 	case r.DiskLost && r.Unsure:
-		return fmt.Errorf("%w: by %s: %s, but cannot reach a majority to be sure; %s", errUnsure, target, r.Text, diskLostRemedy(h.Name))
+		return fmt.Errorf("%w: by %s: %s, but cannot reach a quorum to confirm it; %s", errUnsure, target, r.Text, diskLostRemedy(h.Name))
 	case r.DiskLost && h.isLoneFounder():
 		return fmt.Errorf("%w: by %s: %s; %s", ErrSplit, target, r.Text, diskLostRemedy(h.Name))
 	case r.DiskLost:

@@ -224,7 +224,7 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 		if id.Members == nil && id.Forgotten == nil { // it may have kept a typo from its first start
 			advice = "; this directory has never served: if the configuration is right, empty the directory"
 		}
-		return storage.Identity{}, fmt.Errorf("%w: the data directory is of member %q of cluster %q, the configuration is of %q of %q%s",
+		return storage.Identity{}, fmt.Errorf("%w: the data directory belongs to member %q of cluster %q, but the configuration is for %q of %q%s",
 			membership.ErrWrongCluster, id.Name, id.ClusterName, cfg.Name, cfg.ClusterName, advice)
 	case now != nil && now.Index >= id.JoinedAt && now.ByNode(id.Members[id.Name].NodeID) == nil:
 		return storage.Identity{}, fmt.Errorf("%w, as its own log says: %s", membership.ErrRemoved, membership.RemovedRemedy)

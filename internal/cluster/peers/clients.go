@@ -65,7 +65,7 @@ func (p *Peers) noteSuspect(theirs *bootstrap.ClientHello, mine *bootstrap.Hello
 		p.suspects.byMissing[name] = suspect{theirs.Name, p.life.Clock.Now()}
 		p.suspects.mu.Unlock()
 		if p.logLimit.isNew("a client misses " + name) {
-			p.life.Logger.Warn("an instance runs as a client while a member is missing: if it should be that member, correct its Name",
+			p.life.Logger.Warn("an instance runs as a non-member while a member is missing; if it should be that member, correct its Name",
 				"instance", theirs.Name, "peer", name)
 		}
 	}

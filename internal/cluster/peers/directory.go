@@ -203,7 +203,7 @@ const maxAdmissions = 64
 func (p *Peers) admit(theirs *bootstrap.Hello) error {
 	if p.admitting.Add(1) > maxAdmissions {
 		p.admitting.Add(-1)
-		return fmt.Errorf("admit %s: too many ask for a place at once", theirs.Name)
+		return fmt.Errorf("admit %s: too many members are joining at once", theirs.Name)
 	}
 	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, runqueue.Stretch(admitLimit))
 	defer cancel()
@@ -216,7 +216,7 @@ func (p *Peers) admit(theirs *bootstrap.Hello) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("admit %s: not done in time: check its peer address, and that the cluster has a leader", theirs.Name)
+		return fmt.Errorf("admit %s: timed out: check its peer address, and that the cluster has a leader", theirs.Name)
 	}
 }
 
@@ -225,7 +225,7 @@ func (p *Peers) bind(theirs *bootstrap.Hello) error {
 	// The request may arrive late. So it names the tenancy, which a roster from a peer lacks.
 	place := p.directory.Load().roster.Find(theirs.Name)
 	if place == nil || place.Since <= snapshot.FirstIndex {
-		return fmt.Errorf("admit %s: this member's log does not have its place yet", theirs.Name)
+		return fmt.Errorf("admit %s: this member's log does not list it yet", theirs.Name)
 	}
 	if err := p.stillWaits(p.life.Ctx, theirs); err != nil {
 		return fmt.Errorf("admit %s: %w", theirs.Name, err)

@@ -113,7 +113,7 @@ func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 	p.loop.Explain(cmp.Or(p.bootstrap.Obstacle(), p.missing.note(name, addr, err)))
 	if err != nil {
 		if why := plainly(err); p.askLogLimit.isNew(name + " " + why) {
-			p.life.Logger.Info("the first start waits for another member", "peer", name, "address", addr, "reason", why)
+			p.life.Logger.Info("bootstrap is waiting for another member", "peer", name, "address", addr, "reason", why)
 		}
 		return answer, err
 	}
@@ -128,7 +128,7 @@ func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
 func (p *Peers) Stuck(why string) {
 	p.loop.Explain(why)
 	if p.askLogLimit.isNew(why) {
-		p.life.Logger.Warn("the first start needs an operator", "reason", why)
+		p.life.Logger.Warn("bootstrap is blocked; check the data directories", "reason", why)
 	}
 }
 
@@ -203,14 +203,14 @@ func (p *Peers) logFailure(theirs *bootstrap.Hello, err error) {
 		return
 	}
 	if _, ok := errors.AsType[formerMemberError](err); ok {
-		p.life.Logger.Info("a connection from a former member was refused", "reason", why)
+		p.life.Logger.Info("rejected a connection from a former member", "reason", why)
 		return
 	}
 	if errors.Is(err, membership.ErrRemoved) && p.outboxOf(theirs) != nil { // it ends when its own hello is answered so
-		p.life.Logger.Info("another member says that this one was removed", "reason", why)
+		p.life.Logger.Info("a peer reports that this member was removed", "reason", why)
 		return
 	}
-	p.life.Logger.Warn("a connection from another member was refused, or is broken", "error", why)
+	p.life.Logger.Warn("peer connection rejected or broken", "error", why)
 }
 
 // formerMemberError refuses a peer that was removed. That is no fault: it may hear of its removal this way.
@@ -288,7 +288,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}
 	if err := stream.Send(b); err != nil && refused == nil { // the peer warns if it wanted the answer
-		p.life.Logger.Debug("a connection from another member has ended", "peer", theirs.Name, "reason", err)
+		p.life.Logger.Debug("peer connection closed", "peer", theirs.Name, "reason", err)
 		return bootstrap.Hello{}, nil
 	}
 	if refused != nil {
@@ -308,7 +308,7 @@ func (p *Peers) missHello(why error, timedOut bool) error {
 		return fmt.Errorf("receive hello: %w", why)
 	}
 	if p.strangerLogLimit.isNew("no hello") {
-		p.life.Logger.Debug("a connection has ended before its hello", "reason", why)
+		p.life.Logger.Debug("connection closed before the handshake", "reason", why)
 	}
 	return nil
 }
@@ -413,7 +413,7 @@ func (p *Peers) lookForPlace(theirs *bootstrap.Hello) error {
 	if !p.mayLackPlace(theirs) || p.asksLeader() || !p.mayLackPlace(theirs) { // the place may have come meanwhile
 		return nil
 	}
-	return fmt.Errorf("%w: this member could not ask a leader, and does not know whether %q has a place", bootstrap.ErrTooEarly, theirs.Name)
+	return fmt.Errorf("%w: this member could not reach a leader, and does not know whether %q is a member", bootstrap.ErrTooEarly, theirs.Name)
 }
 
 // mayLackPlace reports whether a hello fits a newcomer of this cluster, whose name this follower does not know.
@@ -474,7 +474,7 @@ func (p *Peers) confirmAdmission(theirs *bootstrap.Hello) (bootstrap.Hello, erro
 	caughtUp := p.catchUp()
 	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
 	if !caughtUp {
-		refused = fmt.Errorf("%w: no majority has confirmed the place of member %q", bootstrap.ErrVacant, theirs.Name)
+		refused = fmt.Errorf("%w: no quorum has confirmed the membership of %q", bootstrap.ErrVacant, theirs.Name)
 		answer.Refusal = &bootstrap.Refusal{Text: refused.Error(), Vacant: true}
 	}
 	return answer, refused
@@ -512,7 +512,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 	for {
 		b, err := stream.Recv()
 		if err != nil { // the outbox warns if the peer stays away
-			p.life.Logger.Debug("a connection from another member has ended", "peer", theirs.Name, "reason", err)
+			p.life.Logger.Debug("peer connection closed", "peer", theirs.Name, "reason", err)
 			return nil
 		}
 		f, err := p.frameOf(b, &theirs, o.id, id.NodeID())

@@ -37,7 +37,7 @@ func newHelloTurns() helloTurns {
 // watched is a stream that tells when its connection is closed.
 type watched interface{ Gone() <-chan struct{} }
 
-var errUnread = errors.New("the connection was closed before its hello was read")
+var errUnread = errors.New("the connection was closed before its handshake was read")
 
 // decode waits only while the stream is open. So the transport's limits on strangers bound the
 // queue. Otherwise a stranger who says hello and hangs up could keep it full.
@@ -48,7 +48,7 @@ func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
 	}
 	defer queue.waiting.Add(-1)
 	if queue.waiting.Add(1) > queue.most {
-		return bootstrap.Hello{}, errors.New("too many hellos come at once")
+		return bootstrap.Hello{}, errors.New("too many concurrent handshakes")
 	}
 	var gone <-chan struct{}
 	if w, ok := stream.(watched); ok {

@@ -77,7 +77,7 @@ func TestRefusalOfALongNameIsShort(t *testing.T) {
 	b.node.peers.Accept(&recited{frames: [][]byte{said}})
 	b.node.log.mu.Lock()
 	defer b.node.log.mu.Unlock()
-	if last := b.node.log.lines[len(b.node.log.lines)-1]; !strings.Contains(last, "was refused") || len(last) > 2*maxLine {
+	if last := b.node.log.lines[len(b.node.log.lines)-1]; !strings.Contains(last, "rejected") || len(last) > 2*maxLine {
 		t.Errorf("%d bytes are logged: %.200s", len(last), last)
 	}
 }
@@ -185,7 +185,7 @@ func TestMemberThatHangsUpCausesNoWarning(t *testing.T) {
 		b := newBesieged(t)
 		b.node.peers.Accept(&hungUp{})
 		b.node.peers.Accept(&hungUp{recited{frames: b.says(bootstrap.Asks)}})
-		if b.node.log.count("was refused, or is broken") != 0 {
+		if b.node.log.count("rejected or broken") != 0 {
 			t.Errorf("the log is %q", b.node.log.lines)
 		}
 	})
@@ -227,7 +227,7 @@ func TestHangingUpBeforeTheHelloIsReadCausesNoWarning(t *testing.T) {
 			n.peers.hellos.small.turn <- struct{}{}
 			time.AfterFunc(after, func() { close(gone) })
 			n.peers.Accept(&leaving{recited{frames: [][]byte{[]byte("{}")}}, gone})
-			if n.log.count("was refused, or is broken") != want {
+			if n.log.count("rejected or broken") != want {
 				t.Errorf("closed after %v, the log is %q", after, n.log.lines)
 			}
 		})
@@ -243,7 +243,7 @@ func TestStreamsWithoutAHelloDoNotFillTheDebugLog(t *testing.T) {
 		for range 10 {
 			n.peers.Accept(&recited{})
 		}
-		if got := n.log.count("before its hello"); got != 1 {
+		if got := n.log.count("before the handshake"); got != 1 {
 			t.Errorf("%d lines are logged, want 1", got)
 		}
 	})
@@ -256,7 +256,7 @@ func TestStrangerWhoTellsOfARemovalCausesAWarning(t *testing.T) {
 		b.n2.Incarnation, b.n2.MembersAt = 9, 1<<40
 		b.n2.Members = map[string]storage.MemberID{"n2": {NodeID: 9, Incarnation: 9}}
 		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
-		if log := &b.node.log; log.count("another member says") != 0 || log.count("was refused, or is broken") != 1 {
+		if log := &b.node.log; log.count("a peer reports") != 0 || log.count("rejected or broken") != 1 {
 			t.Errorf("the log is %q", log.lines)
 		}
 	})

@@ -123,7 +123,7 @@ func (o *outbox) signal() {
 	}
 }
 
-var errRemovedPeer = errors.New("the peer is no member any more")
+var errRemovedPeer = errors.New("the peer is no longer a member")
 
 // send queues messages of raft; it does not block.
 func (o *outbox) send(messages []*raftpb.Message) {
@@ -197,7 +197,7 @@ func (o *outbox) run(ctx context.Context) {
 		stream, err := o.connect(ctx)
 		if err == nil {
 			if away.told != "" {
-				o.peers.life.Logger.Info("a member can be reached again", "peer", o.name)
+				o.peers.life.Logger.Info("member is reachable again", "peer", o.name)
 			}
 			pause, away = minRedial, absence{}
 			err = o.serve(ctx, stream)
@@ -276,7 +276,7 @@ func (o *outbox) connect(ctx context.Context) (Stream, error) {
 	}
 	if err == nil && o.why == bootstrap.SendsCalls && !answer.TakesCallsApart() {
 		_ = stream.Close() // it was of no use
-		err = errors.New("the peer has gone back to an older build")
+		err = errors.New("the peer was rolled back to an older build")
 	}
 	if err != nil {
 		o.empty(false)

@@ -30,7 +30,7 @@ type readmissions struct {
 
 // readmit answers a known name with an empty disk. The answer always makes it ask again.
 func (p *Peers) readmit(theirs *bootstrap.Hello) (*bootstrap.Refusal, error) {
-	why := cmp.Or(p.emptyPlace(theirs), errors.New("its place is ready"))
+	why := cmp.Or(p.emptyPlace(theirs), errors.New("it may join now"))
 	refused := fmt.Errorf("%w: member %q waits to be readmitted with an empty data directory: %v", bootstrap.ErrTooEarly, theirs.Name, why)
 	return &bootstrap.Refusal{Text: refused.Error(), Vacant: true}, refused
 }
@@ -65,7 +65,7 @@ func (p *Peers) emptyPlace(theirs *bootstrap.Hello) error {
 	}
 	made.last[place.Name] = now
 	p.cfg.Recorder.Readmitted()
-	p.life.Logger.Warn("a member has lost its data, and is readmitted: check that its volume lasts", "peer", place.Name)
+	p.life.Logger.Warn("readmitting a member that lost its data; check that its volume is persistent", "peer", place.Name)
 	return nil
 }
 
@@ -76,7 +76,7 @@ func lostPlace(seen replica.Contacts, theirs *bootstrap.Hello, recent map[string
 	case !seen.Leads:
 		return nil, errors.New("the leader decides, so it needs Readmit, and InitialCluster must name it")
 	case place == nil || place.Node == 0 || place.Incarnation == theirs.Incarnation:
-		return nil, errors.New("its place has just changed")
+		return nil, errors.New("its membership has just changed")
 	case !seen.Settled || seen.Heard[place.Node]:
 		return nil, errors.New("a member with the old data directory may still run")
 	}

@@ -59,8 +59,8 @@ func (p *Peers) warnUnreachable(name, why string) {
 	switch {
 	case err != nil: // the member has ended
 	case !cutOff:
-		p.life.Logger.Warn("a member cannot be reached", "peer", name, "reason", why)
+		p.life.Logger.Warn("member is unreachable; check its process and the network", "peer", name, "reason", why)
 	default:
-		p.life.Logger.Warn("a member cannot be reached, and this member has no majority: it cannot serve", "peer", name, "reason", why)
+		p.life.Logger.Warn("no quorum: this member cannot serve; restart the unreachable members or fix the network; if they are permanently lost, see `raftlock recover --help`", "peer", name, "reason", why)
 	}
 }

@@ -54,7 +54,7 @@ func (in *incoming) take(ctx context.Context, stream Stream) error {
 		select {
 		case <-ended:
 		case <-ctx.Done():
-			return errors.New("the snapshot that came before does not end")
+			return errors.New("the previous snapshot transfer has stalled")
 		}
 	}
 }
@@ -139,7 +139,7 @@ func (p *Peers) checkOffer(m *raftpb.Message) error {
 	case st.Installing && index > st.Commit:
 		return bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")
 	case st.DiskHangs && index > st.Commit:
-		return bootstrap.Refused("a write to the log does not end: check this member's disk")
+		return bootstrap.Refused("a write to the log has stalled: check this member's disk")
 	}
 	return nil
 }

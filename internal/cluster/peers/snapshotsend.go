@@ -67,7 +67,7 @@ func (p *Peers) SendSnapshot(s replica.SendOrder) {
 		case err == nil:
 			p.life.Logger.Info("snapshot sent", "peer", o.name, "index", s.Message.GetSnapshot().GetMetadata().GetIndex(), "took", p.life.Clock.Now().Sub(begun))
 		case o.ctx.Err() == nil:
-			p.life.Logger.Warn("snapshot is not sent", "peer", o.name, "error", fmt.Sprintf("%.*v", maxLine, err))
+			p.life.Logger.Warn("failed to send a snapshot", "peer", o.name, "error", fmt.Sprintf("%.*v", maxLine, err))
 			_ = p.life.Pause(o.ctx, p.resendPause(s.Failures)) // ended: so has the peer
 		}
 		p.loop.Do(func(r *replica.Replica) { r.ReportSnapshot(to, err) })
@@ -203,7 +203,7 @@ func (s *snapshotSender) chunk(from io.Reader) (more bool, err error) {
 // answer waits for the answer to what was sent first of all that is open.
 func (s *snapshotSender) answer() error {
 	if s.open == 0 {
-		return fmt.Errorf("%w: the receiver has answered all and does not say that it is done", codec.ErrMalformed)
+		return fmt.Errorf("%w: the receiver acknowledged all chunks, but did not confirm completion", codec.ErrMalformed)
 	}
 	b, err := s.stream.Recv()
 	if err != nil {

@@ -340,14 +340,14 @@ func (l *Loop) takeSnapshot(s *replica.TakenSnapshot) {
 		if err := s.Write(life.Ctx, l.cfg.Storage); err != nil {
 			if life.Ctx.Err() == nil {
 				l.cfg.Recorder.SnapshotTaken(err)
-				life.Logger.Error("snapshot is not taken; the log goes on, and it is tried again later", "error", err)
+				life.Logger.Error("failed to write a snapshot, retrying later; check the free disk space", "error", err)
 				l.Do((*replica.Replica).SnapshotFailed)
 			}
 			return
 		}
 		l.appender.Do(func() error { // an error here is one of the log's disk, and ends the member
 			if err := s.Commit(l.cfg.Storage, l.log); err != nil {
-				return fmt.Errorf("save snapshot: %w (what it has acknowledged stands: see to the disk, and start the member again)", err)
+				return fmt.Errorf("save snapshot: %w (fix the disk, and restart the member with the same data directory)", err)
 			}
 			l.cfg.Recorder.SnapshotTaken(nil)
 			life.Logger.Info("snapshot taken", "index", s.Header.Index, "bytes", s.Size, "took", life.Clock.Now().Sub(begun))

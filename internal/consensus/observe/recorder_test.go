@@ -115,9 +115,9 @@ func TestMemberThatIsCutOffSaysSo(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.network.Isolate("n3")
 		time.Sleep(time.Minute)
-		c.warned(2, `no majority: it cannot serve" member=n3`)
-		c.warned(2, "no majority")
-		c.warned(2, `a member cannot be reached" member=n`)
+		c.warned(2, "see `raftlock recover --help`\" member=n3")
+		c.warned(2, "no quorum")
+		c.warned(2, `member is unreachable; check its process and the network" member=n`)
 	})
 }
 

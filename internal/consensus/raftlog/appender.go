@@ -118,7 +118,7 @@ func (a *Appender) install(m *raftpb.Message) error {
 	meta := m.GetSnapshot().GetMetadata()
 	hard := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: meta.Index}
 	if err := a.storage.InstallSnapshot(meta, hard); err != nil {
-		return fmt.Errorf("install snapshot: %w (what it has acknowledged stands: see to the disk, and start the member again)", err)
+		return fmt.Errorf("install snapshot: %w (fix the disk, and restart the member with the same data directory)", err)
 	}
 	if err := a.log.ApplySnapshot(m.GetSnapshot()); err != nil {
 		return fmt.Errorf("install snapshot: %w", err)
@@ -143,7 +143,7 @@ func (a *Appender) write(queue []*raftpb.Message) error {
 		responses = append(responses, m.GetResponses()...)
 	}
 	if err := a.storage.Append(hard, entries); err != nil {
-		return fmt.Errorf("append to log: %w (what it has acknowledged stands: see to the disk, and start the member again)", err)
+		return fmt.Errorf("append to log: %w (fix the disk, and restart the member with the same data directory)", err)
 	}
 	if err := a.log.Append(entries); err != nil {
 		return fmt.Errorf("append to log: %w", err)

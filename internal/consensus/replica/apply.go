@@ -94,7 +94,7 @@ func (r *Replica) proposeBatch() {
 	}
 	if err := r.raw.Propose(r.proposals.encode(b)); err != nil {
 		if !errors.Is(err, raft.ErrProposalDropped) {
-			r.cfg.Logger.Warn("proposal refused", "error", err)
+			r.cfg.Logger.Warn("raft rejected a proposal", "error", err)
 		}
 		r.proposals.refused = true
 		r.dispatch(r.proposals.putBack(b))

@@ -48,11 +48,11 @@ func (r *Replica) refresh() {
 	switch {
 	case r.lead == old.lead:
 	case r.lead == 0:
-		r.cfg.Logger.Debug("there is no leader: calls wait for the next one", "term", r.term, "was", r.NameOf(old.lead))
+		r.cfg.Logger.Debug("leader lost; calls wait for the next one", "term", r.term, "was", r.NameOf(old.lead))
 	default:
 		r.cfg.Recorder.NewLeader()
 		r.noteLeader()
-		r.cfg.Logger.Info("there is a leader", "term", r.term, "leader", r.NameOf(r.lead))
+		r.cfg.Logger.Info("leader elected", "term", r.term, "leader", r.NameOf(r.lead))
 	}
 	r.retryHeld()
 }
@@ -350,9 +350,9 @@ func (r *Replica) othersMayCommit() bool {
 // watchDisk acts on a disk that hangs; see diskWatch. It runs before raft's tick.
 func (r *Replica) watchDisk(given, done uint64) {
 	if changed := r.disk.look(r.ticks, given, done); changed && r.disk.hangs {
-		r.cfg.Logger.Warn("disk: a write does not end", "leads", r.leads(), "waiting", given-done)
+		r.cfg.Logger.Warn("disk write stalled; check the device", "leads", r.leads(), "waiting", given-done)
 	} else if changed {
-		r.cfg.Logger.Warn("disk: it answers again", "leads", r.leads(), "waiting", given-done)
+		r.cfg.Logger.Warn("disk writes resumed", "leads", r.leads(), "waiting", given-done)
 		_ = r.retryTakeOver() // raft takes or ignores it
 	}
 	if r.disk.hangs {

@@ -71,7 +71,7 @@ func (r *Replica) agreeOnFormat() {
 		if r.formats.knowsOlderBuild() {
 			level = slog.LevelInfo
 		}
-		r.cfg.Logger.Log(context.Background(), level, "log entries are written in a format that all members read", "format", least, "own", r.formats.own)
+		r.cfg.Logger.Log(context.Background(), level, "switched to the newest log format that all members support", "format", least, "own", r.formats.own)
 		r.formats.writes = least
 	}
 }

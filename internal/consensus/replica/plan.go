@@ -71,7 +71,7 @@ const maxMembers = 24
 func (p *planner) add(c membership.Change, m *membership.Member) step {
 	switch {
 	case m == nil && len(p.roster.Members) >= maxMembers:
-		return refuse(notNow("a cluster has at most %d members: remove one first, such as one that has never come", maxMembers))
+		return refuse(notNow("a cluster has at most %d members: remove one first, such as one that never joined", maxMembers))
 	case m == nil:
 		return step{action: doPropose, change: c}
 	case m.Address == c.Address:
@@ -89,9 +89,9 @@ func (p *planner) bind(c membership.Change, m *membership.Member) step {
 	case m.Node == c.Node:
 		return step{action: doNothing}
 	case m.Node != 0:
-		return refuse(failure.RefusedChange(failure.ChangeTaken, pb.ErrorCode_INVALID_ARGUMENT, "member %q has come with another data directory", c.Name))
+		return refuse(failure.RefusedChange(failure.ChangeTaken, pb.ErrorCode_INVALID_ARGUMENT, "member %q has joined with a different data directory", c.Name))
 	case c.Since != 0 && m.Since != c.Since: // it may be the one that was replaced since
-		return refuse(notNow("the place of member %q was emptied again meanwhile", c.Name))
+		return refuse(notNow("member %q was replaced again in the meantime", c.Name))
 	case !membership.ValidNode(c.Node) || p.roster.ByNode(c.Node) != nil:
 		return refuse(notNow("member %q cannot have the id %x: start it with an empty data directory", c.Name, c.Node))
 	}
@@ -174,10 +174,10 @@ func (p *planner) losesQuorum(gone *membership.Member, behind map[uint64]bool) *
 		}
 	}
 	if left == 0 {
-		return notNow("member %q is the only one that votes: add another one first", gone.Name)
+		return notNow("member %q is the only voter: add another one first", gone.Name)
 	}
 	if here <= left/2 {
-		return notNow("without member %q, %d of %d voting members can be reached and keep up, which is no majority: bring the others back first", gone.Name, here, left)
+		return notNow("without member %q, only %d of %d voters are reachable and up to date, which is not a quorum: restart the others first", gone.Name, here, left)
 	}
 	return nil
 }

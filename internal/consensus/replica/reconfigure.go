@@ -30,7 +30,7 @@ func (r *Replica) processChanges() {
 	ch.dirty = false
 	if c := ch.handing; c != nil && !r.leader.handingOver {
 		ch.handing = nil
-		r.answer(c, Reply{Failure: notNow("no other member has taken the leadership in time: %s leads still", r.roster.NameOf(r.cfg.Self))})
+		r.answer(c, Reply{Failure: notNow("the leadership transfer timed out: %s is still the leader", r.roster.NameOf(r.cfg.Self))})
 	}
 	if r.mayChange() {
 		r.promoteLearner() // first, or requests that keep coming would starve it
@@ -80,7 +80,7 @@ func (r *Replica) process(c *Call) bool {
 		// it came too late, two requests could pass the leadership back and forth for ever.
 		return false
 	case next.action == doTransfer && plan.isNew && r.hasLost(next.target):
-		r.answer(c, Reply{Failure: notNow("a hand-over has just failed, so %s leads still: try again", r.roster.NameOf(r.cfg.Self))})
+		r.answer(c, Reply{Failure: notNow("a leadership transfer has just failed, so %s is still the leader: try again", r.roster.NameOf(r.cfg.Self))})
 	case next.action == doNothing, next.action == doRefuse:
 		r.answer(c, Reply{Failure: next.refusal})
 	case !c.take():
@@ -136,7 +136,7 @@ func (r *Replica) untested(c *Call) map[uint64]bool {
 func (r *Replica) proposeChange(next *membership.Change, asker *Call) bool {
 	if err := r.raw.ProposeConfChange(next.ConfChange()); err != nil {
 		if !errors.Is(err, raft.ErrProposalDropped) {
-			r.cfg.Logger.Warn("change of the members is not proposed", "error", err)
+			r.cfg.Logger.Warn("failed to propose a membership change", "error", err)
 		}
 		r.proposals.refused = true
 		return false
@@ -174,7 +174,7 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	r.changes.dirty = true
 	next, err := r.roster.Apply(&c, e.GetIndex())
 	if err != nil {
-		r.cfg.Logger.Warn("change of the members does not fit", "error", err)
+		r.cfg.Logger.Warn("ignored an invalid membership change", "error", err)
 		r.dispatch(retryChange(asker))
 		return nil
 	}

@@ -371,7 +371,7 @@ func TestRemovalIsRefusedWithinAShortRequestTimeout(t *testing.T) {
 	leader.r.requestTimeout = 2 * testElection
 	c := l.ask(leader, membership.Change{Kind: membership.Remove, Name: "n3", Since: leader.r.roster.Find("n3").Since})
 	l.pass(leader.r.requestTimeout - testTick)
-	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || !strings.Contains(rep.Failure.Message, "majority") {
+	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || !strings.Contains(rep.Failure.Message, "quorum") {
 		t.Errorf("answered %t, %+v", ok, rep.Failure)
 	}
 }

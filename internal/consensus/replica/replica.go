@@ -229,7 +229,7 @@ func (r *Replica) MissedTime() {
 	if !r.leader.paused() {
 		return
 	}
-	r.cfg.Logger.Warn("this process was paused or busy, or its clock jumped: locks are safe, nothing to do")
+	r.cfg.Logger.Warn("leader was paused or busy, or its clock jumped; locks held by this process may have expired; if this repeats, check for CPU throttling and swapping")
 	if r.leader.restarts%maxRestarts == 0 {
 		r.retiredAt = cmp.Or(r.ticks, 1)
 		r.HandOverToAny()

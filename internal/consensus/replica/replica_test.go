@@ -1,10 +1,26 @@
 package replica
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/model/command"
 )
+
+// The leases of the process's own holders run out during a freeze.
+func TestFrozenLeaderDoesNotCallItsLocksSafe(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, log := l.leader(), new(strings.Builder)
+	leader.r.cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+	l.acquire(leader, "a", "me", time.Second)
+	l.jump(time.Minute)
+	l.pass(testTick)
+	if text := log.String(); !strings.Contains(text, "may have expired") || strings.Contains(text, "safe") || strings.Contains(text, "nothing to do") {
+		t.Errorf("the log says %q", text)
+	}
+}
 
 // Each tick looks for calls that are overdue, and for those of silent members. With a million
 // waits, a look at each of them takes longer than the tick. This test plants calls that a look would end.

@@ -91,7 +91,7 @@ func (r *Replica) watchOwnDelay() {
 	case s.aloneSince.IsZero():
 		s.aloneSince = r.now
 	case r.now.Sub(s.aloneSince) >= handOverAfter:
-		r.cfg.Logger.Info("this leader's process is busy: it hands over to an idle member", "scheduling_delay", s.own)
+		r.cfg.Logger.Info("transferring leadership to an idle member, because this process is busy", "scheduling_delay", s.own)
 		s.settledTerm, r.leader.asked = r.term, unfit
 		r.HandOver()
 	}

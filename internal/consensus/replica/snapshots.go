@@ -134,7 +134,7 @@ func (s *snapshots) sent(to uint64, failed bool) (index uint64) {
 // accept notes that raft has taken the snapshot that was offered in this turn.
 func (s *snapshots) accept(meta *raftpb.SnapshotMetadata) error {
 	if s.offer == nil || s.offer.Header.Index != meta.GetIndex() || s.offer.Header.Term != meta.GetTerm() {
-		return fmt.Errorf("raft has taken a snapshot {%v} that was not offered", meta)
+		return fmt.Errorf("raft accepted a snapshot {%v} that was not offered", meta)
 	}
 	s.arriving = append(s.arriving, s.offer)
 	return nil

@@ -20,7 +20,7 @@ import (
 const snapshotPause = 20
 
 // ErrCorruptSnapshot is in the error of a transfer whose snapshot cannot be read back.
-var ErrCorruptSnapshot = errors.New("the own snapshot does not read back")
+var ErrCorruptSnapshot = errors.New("the local snapshot cannot be read back")
 
 // startSnapshot puts the state into the output when a snapshot is due, or when a peer
 // needs one. It may replace a corrupt one of the same index: without that peer, there may
@@ -36,7 +36,7 @@ func (r *Replica) startSnapshot() {
 	r.log.wanted = false
 	taken, err := r.Freeze()
 	if err != nil {
-		r.cfg.Logger.Error("no snapshot can be taken", "error", err)
+		r.cfg.Logger.Error("failed to start a snapshot", "error", err)
 		r.SnapshotFailed()
 		return
 	}
@@ -72,7 +72,7 @@ func (r *Replica) SnapshotTaken(s *TakenSnapshot) {
 		return
 	}
 	if err := r.log.Compact(cut); err != nil && !errors.Is(err, raft.ErrCompacted) {
-		r.cfg.Logger.Error("log is not cut", "index", cut, "error", err)
+		r.cfg.Logger.Error("log compaction failed", "index", cut, "error", err)
 	}
 }
 
@@ -147,7 +147,7 @@ func (r *Replica) watchOwnSnapshots() {
 		return
 	}
 	if to := r.successor(); to != 0 && r.raw.Status().Progress[to].Match >= r.commit {
-		r.cfg.Logger.Warn("this leader cannot send a snapshot, and hands over: check its disk")
+		r.cfg.Logger.Warn("transferring leadership, because this member cannot send a snapshot; check its disk")
 		s.withheld = 0
 		r.leader.enough = s.lately // else only the fastest members would take turns, and their disks may all be bad
 		r.HandOver()
@@ -190,7 +190,7 @@ func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 		step = r.stepLate
 	}
 	if err := step(m); err != nil {
-		r.cfg.Logger.Error("snapshot of the leader is not taken", "error", err)
+		r.cfg.Logger.Error("failed to accept the leader's snapshot", "error", err)
 	}
 }
 

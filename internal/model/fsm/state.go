@@ -27,7 +27,7 @@ func (s *Loaded) Fits(cluster uint64, newest command.Format) error {
 	case s.Header.Cluster != cluster:
 		return fmt.Errorf("%w: the snapshot is of the cluster with id %016x, this member of %016x", codec.ErrMalformed, s.Header.Cluster, cluster)
 	case s.Header.Format > newest:
-		return fmt.Errorf("%w: the snapshot stands on entries of format %d, this build knows %d", codec.ErrUnknownFormat, s.Header.Format, newest)
+		return fmt.Errorf("%w: the snapshot depends on entries of format %d, this build supports %d", codec.ErrUnknownFormat, s.Header.Format, newest)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func Receive(ctx context.Context, disk storage.Storage, meta *raftpb.SnapshotMet
 		return nil, fmt.Errorf("%w: the snapshot is {%v}, and was offered as {%v}", codec.ErrMalformed, got, meta)
 	}
 	if !header.Conf.Possible() {
-		return nil, fmt.Errorf("%w: no cluster has the members of the snapshot {%v}", codec.ErrMalformed, got)
+		return nil, fmt.Errorf("%w: the snapshot {%v} has an invalid list of members", codec.ErrMalformed, got)
 	}
 	if err := fits(state); err != nil {
 		return nil, err

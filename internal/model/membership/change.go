@@ -32,17 +32,17 @@ const DemoteFormat command.Format = 2
 func (c *Change) Describe() string {
 	switch c.Kind {
 	case Add:
-		return "a member was added: start it unless it runs"
+		return "member added; start it if it is not running"
 	case Remove:
-		return "a member was removed"
+		return "member removed"
 	case Replace:
-		return "a member may come back with an empty data directory: start it"
+		return "member replaced; start it with an empty data directory"
 	case Bind:
-		return "a new member has come: it votes when it has caught up"
+		return "member joined as a learner"
 	case Demote:
-		return "a member that is to go does not vote any more"
+		return "voter demoted before its removal"
 	}
-	return "a new member votes"
+	return "learner promoted to voter"
 }
 
 // Change is one change of the members, as the log has it. It names the place by
@@ -160,11 +160,11 @@ func (c *Change) ConfChange() *raftpb.ConfChangeV2 {
 func ChangeIn(e *raftpb.Entry) (Change, *raftpb.ConfChangeV2, error) {
 	cc := new(raftpb.ConfChangeV2)
 	if err := proto.Unmarshal(e.GetData(), cc); err != nil {
-		return Change{}, nil, fmt.Errorf("%w: change of the members: %w", codec.ErrMalformed, err)
+		return Change{}, nil, fmt.Errorf("%w: membership change: %w", codec.ErrMalformed, err)
 	}
 	c, err := DecodeChange(cc.GetContext())
 	if err == nil && !proto.Equal(cc, c.ConfChange()) {
-		err = fmt.Errorf("%w: change of the members is not what it means to raft", codec.ErrMalformed)
+		err = fmt.Errorf("%w: membership change does not match its raft configuration change", codec.ErrMalformed)
 	}
 	return c, cc, err
 }

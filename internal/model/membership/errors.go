@@ -14,7 +14,7 @@ var (
 
 // ErrPlaceKept is ErrRemoved for a member whose name has a place: it was replaced, or the
 // name was added again.
-var ErrPlaceKept = fmt.Errorf("%w, and its name has a new place", ErrRemoved)
+var ErrPlaceKept = fmt.Errorf("%w, and its name was added again", ErrRemoved)
 
 // ErrPlaceUnknown is ErrRemoved from a peer that cannot tell whether the name has a place.
 var ErrPlaceUnknown = fmt.Errorf("%w, or replaced", ErrRemoved)
@@ -28,5 +28,5 @@ func Removed(placeKept bool) error {
 }
 
 // RemovedRemedy is what the operator of a removed member can do.
-const RemovedRemedy = "its data directory is of no use any more; to have a member of this name again, start it with an empty one, " +
+const RemovedRemedy = "its data directory can no longer be used; to reuse the name, start the member with an empty one, " +
 	"after AddMember (raftlock member add) if it was removed"

@@ -39,7 +39,7 @@ type Roster struct {
 func ValidNode(id uint64) bool { return id != 0 && id < 1<<64-2 }
 
 // errNoFit is in the error of a change that does not fit the members.
-var errNoFit = errors.New("raftlock: the change does not fit the members")
+var errNoFit = errors.New("raftlock: invalid membership change")
 
 func compareNames(r Member, name string) int { return cmp.Compare(r.Name, name) }
 
@@ -111,17 +111,17 @@ func (t *Roster) misfit(c *Change) string {
 	case c.Kind == Add:
 		return ""
 	case r == nil || r.Since != c.Since:
-		return "there is none of that tenancy"
+		return "that membership does not exist"
 	case c.Kind == Bind && (r.Node != 0 || c.Node == 0 || t.ByNode(c.Node) != nil):
-		return "the place is not empty, or the node has one"
+		return "the membership is taken, or the node is already a member"
 	case c.Kind != Bind && r.Node != c.Node:
-		return "another node has the place"
+		return "the membership belongs to another node"
 	case c.Kind == Promote && (r.Node == 0 || r.Voter):
-		return "it is no learner"
+		return "it is not a learner"
 	case c.Kind == Demote && !r.Voter:
-		return "it does not vote"
+		return "it is not a voter"
 	case c.Kind != Bind && c.Kind != Promote && r.Voter && t.Voters() == 1:
-		return "it is the last that votes"
+		return "it is the last voter"
 	}
 	return ""
 }

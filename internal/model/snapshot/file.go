@@ -121,7 +121,7 @@ func readBlocks(r io.Reader, sum uint32, each func(block []byte) error) error {
 func readFull(r io.Reader, b []byte) error {
 	_, err := io.ReadFull(r, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: snapshot is cut off", codec.ErrMalformed)
+		return fmt.Errorf("%w: snapshot is truncated", codec.ErrMalformed)
 	}
 	return err
 }

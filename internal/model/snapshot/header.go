@@ -142,7 +142,7 @@ func decodeSnapshotHeader(b []byte) (*Header, error) {
 		}
 	}
 	if f.Err == nil && (h.Format == 0 || h.Index == 0 || h.Term == 0 || h.StampTerm > h.Term || len(h.Conf.Voters) == 0) {
-		f.Malformed("a header that cannot be")
+		f.Malformed("invalid header")
 	}
 	return h, f.Err
 }
@@ -185,7 +185,7 @@ func putIDs(dst []byte, num protowire.Number, ids []uint64) []byte {
 func readIDs(f *codec.Reader) (ids []uint64) {
 	b := f.Text()
 	if len(b)%8 != 0 {
-		f.Malformed("node ids that are cut off")
+		f.Malformed("truncated node ids")
 		return nil
 	}
 	ids = make([]uint64, 0, len(b)/8)
@@ -264,7 +264,7 @@ func decodeMember(b []byte, m *membership.Member) error {
 		}
 	}
 	if f.Err == nil && (m.Name == "" || (m.Node == 0) != (m.Incarnation == 0) || m.Voter && m.Node == 0) {
-		f.Malformed("a member that cannot be")
+		f.Malformed("invalid member")
 	}
 	return f.Err
 }

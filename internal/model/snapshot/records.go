@@ -103,7 +103,7 @@ type snapshotWalker struct {
 func (w *snapshotWalker) block(b []byte) error {
 	f := codec.NewReader(b, "snapshot", 0)
 	if w.short || w.last == recordEnd {
-		f.Malformed("a block behind the last one")
+		f.Malformed("a block after the last one")
 	}
 	for f.NextInAnyOrder() {
 		if record := f.Message(); f.Err == nil {

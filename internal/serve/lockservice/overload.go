@@ -30,7 +30,7 @@ func (s *Service) checkRoom(ctx context.Context, method string) error {
 		return nil
 	}
 	const what, setting = "open calls have reached their memory limit", "a quarter of Memory, --memory or GOMEMLIMIT"
-	s.overloads.Warn(s.logger, s.clock.Now(), "new calls are refused: "+what, "limit", limit, "setting", setting)
+	s.overloads.Warn(s.logger, s.clock.Now(), "rejecting new calls: "+what, "limit", limit, "setting", setting)
 	if !s.gate.AdmitsAll() { // the gate has not seen this caller
 		return rateLimited("%s (%s)", what, setting)
 	}

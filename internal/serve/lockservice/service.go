@@ -215,7 +215,7 @@ func (s *Service) panicked(p any) refusal {
 	s.panics.Error(s.logger, s.clock.Now(), "panic in a call", "value", p, "stack", string(debug.Stack()))
 	message := fmt.Sprintf("panic: %v", p)
 	if !s.gate.AdmitsAll() { // it may come from Authorize, and tell secrets
-		message = "panic: the log of the member says more"
+		message = "panic: see the member's log"
 	}
 	return refusal{&pb.ErrorDetail{Code: pb.ErrorCode_INTERNAL_ERROR, Message: message, Details: failure.OutcomeUnknown.Details()}}
 }
@@ -333,7 +333,7 @@ func (s *Service) explain(ended error, call context.Context, detail *pb.ErrorDet
 			why = "the member has lost the cluster"
 		}
 		detail.Code = pb.ErrorCode_UNAVAILABLE
-		detail.Message = client.ErrUnavailable.Error() + ": " + why + "; a wait keeps its place for the same call at another member"
+		detail.Message = client.ErrUnavailable.Error() + ": " + why + "; retry the same call at another member to keep its queue position"
 	}
 }
 

@@ -49,6 +49,6 @@ func (d *drain) Drain(ctx context.Context) error {
 	case <-d.calls.Busy.Done():
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("wait for calls that run: %w", ctx.Err())
+		return fmt.Errorf("wait for running calls: %w", ctx.Err())
 	}
 }

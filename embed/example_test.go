@@ -125,3 +125,25 @@ func ExampleParseCluster() {
 	fmt.Println(members)
 	// Output: map[n1:10.0.0.1:7101 n2:10.0.0.2:7101 n3:10.0.0.3:7101]
 }
+
+// The same program runs standalone in development, and with RAFTLOCK_JOIN in production.
+func ExampleConfigFromEnv() {
+	os.Setenv("RAFTLOCK_STANDALONE", "true") // normally set outside the program
+	defer os.Unsetenv("RAFTLOCK_STANDALONE")
+
+	cfg, err := embed.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
+	if cfg.DataDir, err = os.MkdirTemp("", "locks"); err != nil { // fields override the environment
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(cfg.DataDir)
+	member, err := embed.Start(context.Background(), cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer member.Close()
+	fmt.Println(member.Name(), "is ready")
+	// Output: standalone is ready
+}

@@ -14,108 +14,115 @@ import (
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
-// Config says who a member is and what it runs on. The fields without a
-// default must be set. Open reports every fault at once, each with its field.
+// Config configures a [Node]. Fields without a default are required. [Open] reports all invalid
+// fields in one error.
 type Config struct {
-	// Name is this member's name, unique in the cluster and the same at every
-	// start: 1 to 64 bytes of UTF-8 without control characters.
+	// Name identifies this member. It must be unique in the cluster, must not change between
+	// restarts, and must be 1 to 64 bytes of UTF-8 without control characters.
 	Name string
-	// ClusterName keeps clusters apart that reach each other by mistake; all
-	// members give the same. Default "raftlock".
+	// ClusterName prevents members of different clusters from connecting to each other by mistake.
+	// It must be the same on all members. The default is "raftlock".
 	ClusterName string
-	// InitialCluster names every member of the first start and its peer
-	// address, this member included; at a restart the names must be the same, or those of
-	// the present members. The addresses may change. Empty means a cluster of one. An even number of
-	// members survives no more failures than one fewer. Where a cluster of one
-	// has grown, its first member must name the others before it is ever started
-	// on an empty disk: it would make a second cluster.
+	// InitialCluster maps the name of each initial member, including this one, to its peer address.
+	// On a restart, it must list either the initial or the current members. The addresses may
+	// change. Prefer an odd number of members: four tolerate no more failures than three.
+	//
+	// An empty map means a single-member cluster. If you add members later, list them here.
+	// Otherwise a start with an empty disk would bootstrap a second cluster.
 	InitialCluster map[string]string
-	// Readmit lets a member that has lost its disk come back by itself, under a new id, if a
-	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
-	// member's address can take its place.
+	// Readmit lets a member that has lost its disk rejoin automatically, with a new ID, if the
+	// cluster has a quorum. Set it on all members. Without peer TLS, anyone who takes over a
+	// stopped member's address can join as that member.
 	Readmit bool
-	// ClientAddress is where this member serves programs that do not embed,
-	// told to the other members; empty when it serves nobody.
+	// ClientAddress is the address at which this member serves remote clients, or empty if it
+	// serves none. It is announced to the other members.
 	ClientAddress string
 
-	// Storage is this member's disk and Transport its way to the others.
-	// The Node owns both from the call of Open on, whatever Open returns.
-	// Transport may be nil in a cluster of one.
+	// Storage persists this member's state, and Transport connects it to its peers. Open takes
+	// ownership of both, even if it fails. Transport may be nil in a single-member cluster.
 	Storage   Storage
 	Transport Transport
 
-	// Logger gets what an operator wants to know: elections, lost peers,
-	// refused peers. nil is silent.
+	// Logger receives operational events, such as elections and unreachable or rejected peers. Each
+	// record has the attribute "process" with the member's name. If Logger is nil, nothing is
+	// logged.
 	Logger *slog.Logger
 
-	// TickInterval is the unit of raft's time. Default 50 ms; 1 ms to 1 min.
-	// Shorter finds a dead leader sooner and costs more when idle. It may be shorter
-	// than the round trip between members. A longer one slows failover: keep TTLs at ten
-	// election time-outs or more. See
+	// TickInterval is the length of a raft tick, the unit of heartbeat and election timeouts. It
+	// must be between 1 ms and 1 min. The default is 50 ms.
+	//
+	// A shorter tick detects a failed leader sooner, but costs more when idle. It may be shorter
+	// than the round trip between members. A longer tick slows failover, so keep TTLs at ten
+	// election timeouts or more. See
 	// https://github.com/raftlock/raftlock/blob/main/docs/guides/regions.md.
 	TickInterval time.Duration
-	// ElectionTicks is how many ticks without a leader's message make a member
-	// campaign: an election time-out is between one and two times this many.
-	// A leader is heard five times in it, every tick if it has fewer than ten.
-	// Default 10, at least 3, at most 1000.
+	// ElectionTicks is the number of ticks without a message from the leader after which a member
+	// starts an election. The actual timeout is random, up to twice as long. The leader sends five
+	// heartbeats per ElectionTicks, or one per tick if the value is below 10. It must be between 3
+	// and 1000. The default is 10.
 	ElectionTicks int
 
-	// RequestTimeout bounds a call that waits for its commit, not counting the
-	// time in a lock's queue. Default 30 s, at least 10 ms.
+	// RequestTimeout is how long a call may wait to be committed, excluding its time in a lock's
+	// queue. It must be at least 10 ms. The default is 30 s.
 	RequestTimeout time.Duration
 
-	// Limits bound what callers may ask. Those of the leader count; give all
-	// members the same.
+	// Limits restricts what callers may request. The leader's limits apply, so use the same on all
+	// members.
 	Limits Limits
 
-	// Snapshots bound the log, on disk and in memory.
+	// Snapshots limits the size of the raft log, on disk and in memory.
 	Snapshots Snapshots
 
-	// Warnings, if set, returns what only the host knows to break soon, such as a
-	// certificate that expires. The status page shows it. It must not block for long.
+	// Warnings, if not nil, returns additional warnings for the status page, such as a certificate
+	// that expires soon. It must not block for long.
 	Warnings func() []string
 
-	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the
-	// defaults of Limits and Snapshots. Zero keeps them.
+	// Memory is the member's approximate memory budget in bytes, at least 64 MiB. It lowers the
+	// defaults of Limits and Snapshots. Zero leaves them unchanged.
 	Memory int64
 
-	// FreeBytes, if set, returns how much room Storage has left, or -1 if that is unknown. With
-	// little room, the member takes snapshots earlier. It is called at each tick, and must not block.
+	// FreeBytes, if not nil, returns the free space of Storage in bytes, or -1 if it is unknown.
+	// When space is low, the member takes snapshots earlier. It is called on every tick, and must
+	// not block.
 	FreeBytes func() int64
 }
 
-// Limits are bounds on input. Zero means the default; a value below the
-// smallest allowed one, or above the largest, is refused by Open.
+// Limits restricts requests and the size of the lock table. A zero field selects the default. Open
+// rejects values that are out of range.
 //
-// A freed lock counts in Locks and Bytes for a minute.
+// A lock still counts towards Locks and Bytes for a minute after it becomes free.
 type Limits struct {
 	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms (client.Hold needs over 5 ms)
 	MaxTTL      time.Duration // longest TTL; default 31 days, at most 10 years
-	DefaultTTL  time.Duration // for a TTL of 0; default 30 s, within the two
-	DefaultWait time.Duration // for a wait time-out of 0; default 60 s, at most MaxWait (a remote client gives up a default wait after 24 h)
-	MaxWait     time.Duration // longest wait time-out; default 24 h, at most 10 years
+	DefaultTTL  time.Duration // used if a request has no TTL; default 30 s, between MinTTL and MaxTTL
+	DefaultWait time.Duration // used if a request has no wait timeout; default 60 s, at most MaxWait (a remote client stops waiting after 24 h)
+	MaxWait     time.Duration // longest wait timeout; default 24 h, at most 10 years
 
-	// These refuse new calls. A waiter that is in a queue gets its share even beyond Locks.
+	// The following limits reject only new calls. A queued waiter is granted its share even if that
+	// exceeds Locks.
 	LockWaiters int // waiters of one lock; default 10 000, at most 1 million
 	Locks       int // locks in the table, freed ones included; default 4 million, at most 100 million
 	Waiters     int // waiters in the table; default 1 million, at most 10 million
 
-	// Bytes bounds the memory of the table in each member: locks, waiters, their
-	// names and metadata, by an estimate. Whoever would take or wait for a lock
-	// beyond it is refused with RATE_LIMITED. Default 2 GiB, at least 1 MiB, at
-	// most 1 TiB. It holds once all members are of a version that knows it.
+	// Bytes limits the estimated memory of each member's lock table: its locks and waiters, with
+	// their names and metadata. Above the limit, new acquires and waits fail with
+	// client.ErrRateLimit. It must be between 1 MiB and 1 TiB. The default is 2 GiB. It is enforced
+	// once all members run a version that supports it.
 	Bytes int64
 
-	// Pending is how many calls may be under way that are not yet applied; a
-	// wait in a queue does not count. Default 65 536, at most 1 million.
+	// Pending limits the number of calls that are waiting to be applied. Calls that wait in a
+	// lock's queue do not count. The default is 65 536, and the maximum is 1 million.
 	//
-	// Four kinds of calls have as many places of their own: renewals and releases;
-	// repeated acquires and cancels; GetLockInfo; and withdrawals of cancelled calls, which
-	// have at least 4 096. Each kind, and all other calls together, may have 64 MiB of commands.
+	// Four kinds of calls each have a separate limit of the same size: renewals and releases;
+	// retried acquires and cancels; GetLockInfo; and withdrawals of cancelled calls, whose limit is
+	// at least 4 096. Each kind is also limited to 64 MiB of commands, as are all other calls
+	// together.
 	//
-	// As many calls of GetLocks may wait for changes. The calls that share a waiter, beyond
-	// two for each, have the same limits; more fail with client.ErrWaitQueueFull.
-	// With permissions, an identity's GetLocks get three quarters of the places that others leave.
+	// Pending also limits the GetLocks calls that wait for changes. With a policy, one identity may
+	// use three quarters of the slots that others are not using.
+	//
+	// If more than two calls share one waiter, the additional calls are subject to the same limits,
+	// and fail with client.ErrWaitQueueFull above them.
 	Pending int
 }
 
@@ -128,8 +135,9 @@ const (
 	tenYears = 10 * 365 * 24 * time.Hour
 )
 
-// WithDefaults returns the configuration as Open would use it. Fields of Snapshots that are zero
-// get their upper bounds. Set them to zero again if the log shall follow the table.
+// WithDefaults returns a copy of c with the defaults that Open would apply. Zero fields of
+// Snapshots are set to their upper bounds. Reset them to zero if the log should adapt to the size
+// of the lock table.
 func (c Config) WithDefaults() Config {
 	c.setDefaults()
 	most := c.compaction()
@@ -174,9 +182,8 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// Validate reports what Open would refuse in c, every fault at once. It opens
-// nothing and changes nothing: it is for whoever makes Storage and Transport and
-// wants to know before.
+// Validate returns an error that lists every field that Open would reject. It has no side effects,
+// so you can call it before you create the Storage and Transport.
 func (c Config) Validate() error {
 	c.setDefaults()
 	return c.validate()
@@ -239,20 +246,20 @@ func within[T int | int64 | time.Duration](fault func(string, string, ...any), f
 	}
 }
 
-// Snapshots says when a member takes a snapshot, and how much of the log it
-// keeps behind one. Each field is at least 1 KiB, and at most 1 TiB.
+// Snapshots controls when a member takes a snapshot, and how much of the log it keeps after
+// compaction. Each field must be zero, or between 1 KiB and 1 TiB.
 //
-// Zero means that the field follows the table: it is 16 times the last snapshot, or the log of
-// the last two election time-outs if that is more. It stays between 4 MiB and 64 MiB, and
-// Config.Memory lowers these bounds.
+// A zero field adapts to the lock table. Its value is then 16 times the size of the last snapshot,
+// or the amount of log written in the last two election timeouts, whichever is greater. It stays
+// between 4 MiB and 64 MiB; Config.Memory lowers these bounds.
 type Snapshots struct {
-	// MinLogBytes is how many bytes of log make a snapshot due: these, or four
-	// times the last snapshot, if that is more. Less costs more writing; more makes
-	// a restart read more. A disk that is filling makes a snapshot due earlier.
+	// MinLogBytes is the amount of log that triggers a snapshot. The actual threshold is at least
+	// four times the size of the last snapshot. A lower value causes more disk writes, and a higher
+	// one slows restarts. Snapshots are taken earlier if the disk is almost full.
 	MinLogBytes int
-	// KeepLogBytes is about how many bytes of entries a member keeps in memory
-	// behind its snapshot, for members that were away for a while: one that lacks
-	// more gets a snapshot.
+	// KeepLogBytes is the approximate amount of log that a member keeps in memory after a snapshot,
+	// so that lagging members can catch up. A member that is further behind receives a snapshot
+	// instead.
 	KeepLogBytes int
 }
 

@@ -15,51 +15,49 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// Member is one place in the cluster.
+// Member describes one member of the cluster.
 type Member struct {
 	Name string
-	// NodeID is random, and belongs to a data directory: a member that comes
-	// back with a new one has another. 0: nobody has come to the place yet.
-	// Do not publish it: members also recognize each other by it.
+	// NodeID is a random ID that is tied to the member's data directory, so it changes if the
+	// directory is replaced. It is 0 if the member was added, but has not joined yet. Do not
+	// publish it, because members also use it to recognize each other.
 	NodeID uint64
-	// PeerAddress is where the member that was asked reaches this one: where its
-	// configuration says, otherwise where AddMember said. An AddMember after it became
-	// ready counts more than its configuration. It can miss one while it starts or is
-	// cut off. Then restart it with the right address.
+	// PeerAddress is the address at which the queried node reaches this member. It comes from the
+	// node's configuration, or else from AddMember. An AddMember call after the node became ready
+	// overrides the configuration. A node can miss such a call while it is starting or
+	// disconnected; in that case, restart it with the correct address.
 	PeerAddress string
-	// ClientAddress is where it serves programs that do not embed, as far as the
-	// member that was asked has been told; empty when it serves nobody.
+	// ClientAddress is the address at which the member serves remote clients, as far as the queried
+	// node knows. It is empty if the member serves none.
 	ClientAddress string
-	// Voter: it takes part in votes. A member that has come anew is a learner
-	// until it has caught up, and is let vote by the leader then.
+	// Voter reports whether the member counts towards the quorum. A new member is a learner until
+	// it has caught up and the leader promotes it.
 	Voter  bool
 	Leader bool
-	// Up: the member that was asked can send to it and receives from it.
+	// Up reports whether the queried node can exchange messages with the member in both directions.
 	Up bool
 }
 
-// The errors of changes of the members. Each is together with an error of
-// package client, which says whether a repeat makes sense; all of these mean that
-// nothing was changed.
+// Errors of membership changes. Each means that nothing was changed. The returned error also wraps
+// an error of package client, which indicates whether a retry can succeed.
 var (
-	// ErrNoSuchMember is returned by RemoveMember, ReplaceMember and
-	// TransferLeadership for a name that no member has, or has any more: a removal
-	// whose outcome was unknown had been made. Around client.ErrInvalidArgument.
+	// ErrNoSuchMember is returned by RemoveMember, ReplaceMember and TransferLeadership if no
+	// member has the given name. When you retry a removal whose outcome was unknown, it means that
+	// the removal succeeded. The error also wraps client.ErrInvalidArgument.
 	ErrNoSuchMember = errors.New("raftlock: no such member")
-	// ErrMemberExists is returned by AddMember for a name that a member has which
-	// was not added with the same address. Around client.ErrInvalidArgument.
+	// ErrMemberExists is returned by AddMember if the name is in use, unless that member was added
+	// with the same address. The error also wraps client.ErrInvalidArgument.
 	ErrMemberExists = errors.New("raftlock: a member of this name exists")
-	// ErrChangeRefused is returned when the change would leave the cluster
-	// without a majority that can be reached or with too many members, or the
-	// member that should lead cannot. The text says what to do; a repeat after
-	// that makes sense. Around client.ErrUnavailable.
+	// ErrChangeRefused is returned if a change would leave the cluster without a reachable quorum
+	// or with too many members, or if the target of a leadership transfer cannot take over. The
+	// message says what to fix before you retry. The error also wraps client.ErrUnavailable.
 	ErrChangeRefused = errors.New("raftlock: change of the members refused")
 )
 
-// Members returns who belongs to the cluster, by name. The read is linearizable:
-// it sees every change that was answered before. It blocks until a majority has
-// confirmed it, or ctx ends, and returns errors as Client().GetLockInfo does.
-// A new member is shown as a voter only when a power cut cannot take its vote back.
+// Members returns the cluster's members, sorted by name. The read is linearizable: it reflects
+// every change that completed before the call. Members blocks until a quorum has confirmed the read
+// or ctx is done, and returns the same errors as GetLockInfo. A new member is listed as a voter
+// only once its promotion would survive a power failure.
 func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	const op = "Members"
 	if err := n.local.CatchUp(ctx, op); err != nil {
@@ -98,25 +96,23 @@ func endedLook(ctx context.Context, op string) error {
 	return localclient.ErrorOf(op, failure.MemberGone, nil)
 }
 
-// AddMember makes a place for a new member, which the others reach at
-// peerAddress. It may be started then, with an empty storage and with the other
-// members in its InitialCluster; it is a learner at first, and the leader lets it
-// vote when it has caught up. Until it is there it counts for nothing.
-// With package embed, an address off the loopback interface needs TLS or Insecure.
+// AddMember adds a member that the others reach at peerAddress. Start it afterwards, with empty
+// storage and with the other members in its InitialCluster. It joins as a learner, and does not
+// count towards the quorum until it has caught up and the leader promotes it. With package embed,
+// an address other than loopback requires TLS or Insecure.
 //
-// If an answer is lost while the members change, client.ErrOutcomeUnknown may be in the error.
-// Do not remove the name before AddMember has returned: a delayed repeat can make the empty place again.
+// AddMember returns [ErrMemberExists] if the name is in use, but adding a member again with the
+// same address succeeds. It returns [ErrChangeRefused] if the cluster already has 24 members. If a
+// response is lost during another membership change, the error may wrap client.ErrOutcomeUnknown.
+// Do not remove the member before AddMember has returned, because a delayed retry could add it
+// again.
 //
-// The name must be one that no member has; to add it once more with the same
-// address is no error. Errors: ErrMemberExists, ErrChangeRefused if the cluster has
-// 24 members already, and those that are common to all changes:
-//
-// A change may be made at any member and is made by the leader, one at a time;
-// others wait for their turn. It blocks until a majority has the change on disk,
-// or until ctx or RequestTimeout ends: then, and when this member is closed
-// meanwhile, client.ErrOutcomeUnknown is in the error if the change may have been
-// made. Make the same change again to find out. But a repeated RemoveMember or ReplaceMember
-// also ends a new member of that name: if one may have started, call Members first.
+// The following applies to all membership changes. You can request a change on any member, and the
+// leader applies them one at a time. The call blocks until a quorum has stored the change, ctx is
+// done, RequestTimeout expires, or the node is closed. If it fails although the change may have
+// been applied, the error wraps client.ErrOutcomeUnknown. Repeat the call to find out. But a
+// repeated RemoveMember or ReplaceMember also removes a new member of the same name, so call
+// Members first if one may have started.
 func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	const op = "AddMember"
 	if why := membership.BadName(name); why != "" {
@@ -139,42 +135,47 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	return n.askCurrent(ctx, op, &membership.Request{Change: membership.Change{Kind: membership.Add, Name: name, Address: peerAddress}})
 }
 
-// RemoveMember takes a member out of the cluster for good: the one that is there
-// when it is called, under this name. If it runs it ends with ErrRemoved. A new one whose
-// storage is still empty may wait for a place instead: stop it yourself. A leader
-// that is to be removed hands the leadership over first. Errors: ErrNoSuchMember,
-// ErrChangeRefused if without it no majority could be reached, and those of
-// AddMember that are common to all changes. If the name was replaced or added again
-// meanwhile, it keeps that place, and client.ErrOutcomeUnknown is in the error.
+// RemoveMember permanently removes the member that currently has the given name. If that member is
+// the leader, it first transfers the leadership. A running member then fails with [ErrRemoved]. A
+// new member whose storage is still empty may keep waiting to join instead, and you must stop it.
+//
+// RemoveMember returns [ErrNoSuchMember] for an unknown name, and [ErrChangeRefused] if the
+// remaining members would have no reachable quorum. If the member was concurrently replaced or
+// added again, the new member stays, and the error wraps client.ErrOutcomeUnknown. See
+// [Node.AddMember] for errors common to all changes.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return n.vacate(ctx, "RemoveMember", membership.Remove, name)
 }
 
-// ReplaceMember lets a member come back that has lost its disk: it removes the
-// one that is there when it is called, under this name, and keeps its place for
-// the first one that comes with an empty storage. That one is a learner at first,
-// as after AddMember. If the old one comes back instead, it ends with ErrRemoved.
-// Stop a new member before you replace it: while its storage is still empty,
-// it takes the place itself. If it is an initial member and crashes
-// while it catches up, its next Open must reach another member, or it returns ErrRemoved.
+// ReplaceMember lets a member rejoin after it has lost its disk. It removes the member that
+// currently has the given name, and reserves the name for the first node that joins with empty
+// storage. That node starts as a learner, as after AddMember. If the old member returns, it fails
+// with [ErrRemoved].
 //
-// Errors as of RemoveMember. If the name was removed meanwhile, it has no place, and
-// client.ErrOutcomeUnknown is in the error.
+// Stop a new member before you replace it, because it would join as its own replacement while its
+// storage is still empty. If the replacement of an initial member crashes while catching up, its
+// next Open must reach another member, or it returns ErrRemoved.
+//
+// ReplaceMember returns the same errors as [Node.RemoveMember]. If the member was concurrently
+// removed, it stays removed, and the error wraps client.ErrOutcomeUnknown.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 	return n.vacate(ctx, "ReplaceMember", membership.Replace, name)
 }
 
-// TransferLeadership hands the leadership to a member that votes and can be
-// reached, and returns when it leads. New calls wait meanwhile, for some milliseconds
-// if it has caught up, otherwise for up to an election time-out. A member that was
-// just handed the leadership serves for an election time-out before it hands it on.
-// Errors: ErrNoSuchMember, ErrChangeRefused, and those of AddMember that are common.
+// TransferLeadership makes the named member the leader, and waits for the transfer to complete. The
+// member must be a reachable voter. New calls are delayed during the transfer: by a few
+// milliseconds if the member is up to date, and otherwise by up to an election timeout. After a
+// transfer, the new leader serves for one election timeout before it transfers the leadership
+// again.
 //
-// If that member is slow, is paused or fails just as it takes over, there is an election, now
-// or when it goes on. So the leader may change although the call returns ErrChangeRefused.
+// It returns [ErrNoSuchMember], [ErrChangeRefused], or one of the common errors described at
+// [Node.AddMember]. If the member is slow, freezes or fails during the transfer, an election
+// follows, either immediately or when it resumes. So the leader may change even after
+// ErrChangeRefused.
 //
-// A renewal, forced release or change that a follower has just passed on may lose its answer.
-// Its client repeats it as its RetryPolicy allows, or returns client.ErrOutcomeUnknown.
+// The response to a renewal, forced release or membership change that a follower has just forwarded
+// may be lost. The client then retries according to its RetryPolicy, or returns
+// client.ErrOutcomeUnknown.
 func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 	const op = "TransferLeadership"
 	if why := membership.BadName(name); why != "" {

@@ -27,9 +27,9 @@ import (
 	"github.com/raftlock/raftlock/metrics"
 )
 
-// Node is one member of a lock cluster. All methods may be called concurrently.
+// A Node is one member of a lock cluster. It is safe for concurrent use.
 //
-// Close ends all its goroutines:
+// It runs the following goroutines, all of which Close stops:
 //
 //	goroutine    how many                          package
 //	loop         1; it owns raft and the table     internal/consensus/loop
@@ -38,15 +38,15 @@ import (
 //	outbox       2 per peer, and 2 per stream      internal/cluster/peers
 //	receiver     1 per stream that a peer opens    the Transport
 //	transfer     1 per snapshot that is sent       internal/cluster/peers
-//	answers      up to 2 while a snapshot comes    internal/cluster/peers
-//	dialer       1 per member that has not come    internal/cluster/peers
-//	admission    1 per hello of a new member       internal/cluster/peers
+//	answers      up to 2 per incoming snapshot     internal/cluster/peers
+//	dialer       1 per member not yet joined       internal/cluster/peers
+//	admission    1 per request to join             internal/cluster/peers
 //	matcher      1 while patterns are watched      internal/serve/watchlog
-//	withdrawal   1 per call that was given up      internal/serve/localclient
+//	withdrawal   1 per abandoned call              internal/serve/localclient
 //	survey       1 per member, for a status        internal/serve/localclient
 //	reporter     1 while a nested call waits long  internal/call/diagnostics
 //	monitor      1 while it has reports, and 1     internal/serve/monitor
-//	             per message that is under way
+//	             per message in flight
 type Node struct {
 	cfg       Config
 	life      *lifetime.Lifetime
@@ -75,16 +75,17 @@ const (
 	handOverLimit = 2 * time.Second
 )
 
-// Open starts a member on its storage and transport, which the Node owns from
-// the call on, also when it returns an error. It reads the log back, which may
-// take a while, and returns without waiting for the other members; see Ready.
-// The same call serves the first start and every restart. If InitialCluster does not fit
-// the log, or the log has removed this member, Open asks the others for up to 8 s whether the
-// members have changed meanwhile.
+// Open starts or restarts a member. It takes ownership of cfg.Storage and cfg.Transport, even if it
+// fails. It reads the log, which may take a while, and returns without waiting for the other
+// members; see [Node.Ready]. If InitialCluster does not match the log, or the log says that this
+// member was removed, Open first spends up to 8 s asking the others whether the membership has
+// changed.
 //
-// The first start needs all initial members up at some time together; a restart
-// needs a majority. Errors: a fault in cfg, or one around ErrCorrupt, ErrLocked,
-// ErrWrongCluster, ErrRemoved or ErrDiskLost.
+// To bootstrap a cluster, all initial members must be running at the same time. After that, a
+// quorum is enough.
+//
+// Open returns an error if cfg is invalid. The error may also wrap [ErrCorrupt], [ErrLocked],
+// [ErrWrongCluster], [ErrRemoved] or [ErrDiskLost].
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	n, found, err := open(cfg)
@@ -168,38 +169,37 @@ func closeQuietly(cfg *Config) {
 	}
 }
 
-// Client returns a client of this member: in process, without the network where
-// this member leads, one hop away where it does not. It follows the leader. Each
-// call gives a client of its own, whose Close closes only itself.
+// Client returns a new in-process client. Its calls are handled locally if this member is the
+// leader, and are otherwise forwarded to the current leader. Closing it does not affect the node or
+// other clients.
 func (n *Node) Client() client.Client { return n.local.NewClient() }
 
-// Ready is closed when the member can serve: it has met a leader and has applied
-// all that was committed by then.
+// Ready returns a channel that is closed once the member can serve calls: it has reached a leader,
+// and applied everything that was committed at that time.
 func (n *Node) Ready() <-chan struct{} { return n.loop.Ready() }
 
-// Done is closed when the member has ended, by Close or by a failure.
+// Done returns a channel that is closed when the member has been closed or has failed.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err is nil while the member runs and after Close; otherwise it is what ended
-// it: an error of the disk, ErrDiskLost, ErrUnknownFormat.
+// Err returns the error that caused the member to fail, such as a disk error, [ErrDiskLost] or
+// [ErrUnknownFormat]. It returns nil while the member is running, and after a normal Close.
 func (n *Node) Err() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.err
 }
 
-// IsLeader reports whether this member is raft's leader. It is for operators
-// and tests; to elect one of your own processes, hold a lock.
+// IsLeader reports whether this member is the raft leader. It is meant for monitoring and tests. To
+// elect a leader among your own processes, hold a lock, for example with [client.Lead].
 func (n *Node) IsLeader() bool { return n.loop.Leader().Leads }
 
-// Leader returns the name of raft's leader and the address where it serves
-// clients, as far as this member knows; both are empty when there is none,
-// or while this member cannot reach it.
+// Leader returns the name and client address of the raft leader, as far as this member knows. Both
+// are empty if there is no leader, or if this member cannot reach it.
 func (n *Node) Leader() (name, clientAddress string) { return n.peers.Leader() }
 
-// ClusterID returns the id that the cluster got when it was made, in hexadecimal;
-// "" until this member knows of the first election. Before that, the first start may
-// begin anew, with another id. It tells apart clusters of the same name.
+// ClusterID returns the hexadecimal ID that the cluster received at bootstrap, which distinguishes
+// clusters of the same name. It returns "" until this member has learned of the first election,
+// because until then the bootstrap may restart with a different ID.
 func (n *Node) ClusterID() string {
 	id := n.bootstrap.Identity()
 	// Clients keep the first id that they hear. An election shows that a majority was started.
@@ -210,25 +210,26 @@ func (n *Node) ClusterID() string {
 	return fmt.Sprintf("%016x", id.ClusterID)
 }
 
-// Metrics returns what this member has measured. Give the node to prommetrics.NewMember
-// to export that to Prometheus. It also works after Close, and returns when ctx ends.
+// Metrics returns the member's current metrics. It returns early if ctx is done, and may be called
+// after Close. To export the metrics to Prometheus, use prommetrics.NewMember.
 func (n *Node) Metrics(ctx context.Context) metrics.Member { return n.local.Metrics(ctx) }
 
-// StateHash returns a hash of the lock table and the members, and the index of the
-// last entry in it: at one index it is equal on all members. It returns ctx's error, or
-// ErrClosed.
+// StateHash returns a hash of the lock table and the membership, and the index of the last log
+// entry that it covers. All members have the same hash at the same index. The error is either that
+// of ctx, or [ErrClosed].
 func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 	type state struct{ index, hash uint64 }
 	s, err := loop.Look(ctx, n.loop, func(r *replica.Replica) state { return state{r.Status().Applied, r.StateHash()} })
 	return s.index, s.hash, err
 }
 
-// Close hands the leadership to another member, fails what is pending with
-// ErrClosed, and lets go of transport and storage. It takes at most 5 s; it
-// releases no lock. Close returns the first error of letting go; a second Close
-// waits for the first and returns the same. Before all that, it waits up to 1 s
-// until cancelled calls are withdrawn. Helpers such as client.Hold withdraw as they return:
-// let those return first, or a grant may keep its TTL.
+// Close shuts the member down, which takes at most 5 s. It waits up to 1 s for cancelled calls to
+// be withdrawn, transfers the leadership, fails pending calls with [ErrClosed], and closes the
+// transport and the storage. It returns the first error from closing those. Further calls wait for
+// the first, and return the same result.
+//
+// Close does not release any locks. Helpers such as client.Hold withdraw their requests when they
+// return, so let them return first. Otherwise a lock may stay held until its TTL expires.
 func (n *Node) Close() error {
 	limit := n.life.Clock.NewTimer(closeLimit)
 	defer limit.Stop()

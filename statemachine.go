@@ -84,9 +84,8 @@ type table struct {
 	work    openLock // the lock of the command or end at hand
 }
 
-// NewStateMachine returns an empty lock table. Applications do not need it: Open makes
-// one. The packages below internal cannot import this one, so their tests get the real
-// table from here.
+// NewStateMachine returns an empty lock table. It is exported for the tests of internal packages.
+// Applications do not need it, because Open creates its own.
 func NewStateMachine() fsm.Machine { return newTable() }
 
 func newTable() *table {

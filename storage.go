@@ -8,7 +8,8 @@ import (
 	"github.com/raftlock/raftlock/storage"
 )
 
-// A member's disk. Package storage defines and explains these types.
+// These aliases describe a member's persistent storage. See package storage for their
+// documentation.
 type (
 	Storage       = storage.Storage
 	SnapshotSink  = storage.SnapshotSink
@@ -19,8 +20,8 @@ type (
 	MemoryStorage = storage.MemoryStorage
 )
 
-// NewMemoryStorage returns an empty disk in memory, for tests.
+// NewMemoryStorage returns an empty in-memory Storage, for tests.
 func NewMemoryStorage() *MemoryStorage { return storage.NewMemoryStorage() }
 
-// CheckSnapshot is [storage.CheckSnapshot].
+// CheckSnapshot verifies a snapshot and returns its metadata. See [storage.CheckSnapshot].
 func CheckSnapshot(r io.Reader) (*raftpb.SnapshotMetadata, error) { return storage.CheckSnapshot(r) }

@@ -4,48 +4,44 @@ import (
 	"context"
 )
 
-// MaxFrame is the largest frame, in bytes, that a Transport has to carry: four
-// times the largest raft message, so that a single entry can never be too
-// large for the wire and block the cluster.
+// MaxFrame is the size in bytes of the largest frame that a Transport must support. It is four
+// times the largest raft message, so that no log entry can block the cluster by being too large to
+// send.
 const MaxFrame = 16 << 20
 
-// Transport carries frames between members. It knows nothing of what is in
-// them: the node's outboxes fill and its receivers read them. One Node owns it
-// from Open to Close. All methods may be called concurrently.
+// A Transport carries opaque frames between members. It is owned by one Node from Open until Close.
+// Implementations must be safe for concurrent use.
 type Transport interface {
-	// Serve begins to accept streams and returns. For every stream that a
-	// peer opens it calls accept in a goroutine of its own; the stream ends
-	// when accept returns. Called once.
+	// Serve starts accepting streams in the background. It calls accept in a new goroutine for each
+	// stream that a peer opens, and closes the stream when accept returns. Serve is called once.
 	Serve(accept func(PeerStream)) error
 
-	// Dial opens a stream to the member that listens at addr. It blocks until
-	// the stream is up, or ctx ends, or it is refused. addr is resolved at
-	// every call. ctx bounds the call only, not the stream.
+	// Dial opens a stream to the member that listens at addr. It blocks until the stream is
+	// established or refused, or ctx is done. It resolves addr on every call. ctx limits only the
+	// call, not the lifetime of the stream.
 	//
 	// If nobody listens at addr, the error should wrap syscall.ECONNREFUSED. Members
 	// then replace a killed leader without waiting for the election timeout.
 	Dial(ctx context.Context, addr string) (PeerStream, error)
 
-	// Close stops accepting, breaks every stream, and returns when every
-	// goroutine of the transport, and every accept, has ended. A second Close
-	// returns nil; Dial after Close returns an error.
+	// Close stops accepting streams, closes all open ones, and waits until the transport's
+	// goroutines and all calls of accept have returned. After that, Close returns nil, and Dial
+	// returns an error.
 	Close() error
 }
 
-// PeerStream is one stream between two members: frames arrive whole, in order,
-// each at most once. A stream may lose a suffix of what was sent, never a frame
-// in between: after a loss it is broken. One goroutine may send while another
-// receives.
+// A PeerStream is a bidirectional stream between two members. Frames arrive intact, in order, and
+// at most once. If a frame is lost, the stream breaks, and no later frame is delivered. One
+// goroutine may send while another receives.
 type PeerStream interface {
-	// Send hands one frame over. It may block while the peer does not read; it
-	// returns an error when the stream is broken or the frame is larger than
-	// MaxFrame. The stream owns frame from then on. A nil error does not mean
-	// that the peer has it.
+	// Send sends one frame, and takes ownership of the slice. It may block while the peer is not
+	// reading. It returns an error if the stream is broken or the frame exceeds MaxFrame. A nil
+	// error does not mean that the peer has received the frame.
 	Send(frame []byte) error
-	// Recv blocks for the next frame, which the caller owns. Once the stream
-	// is broken, by either side or by a loss, it returns an error, for ever.
+	// Recv waits for the next frame and returns it. The caller owns the slice. Once the stream is
+	// broken, or closed by either side, Recv always returns an error.
 	Recv() ([]byte, error)
-	// Close breaks the stream: both sides' Send and Recv return errors soon.
-	// It does not block. A second Close does nothing.
+	// Close closes the stream without blocking. Send and Recv soon return errors on both sides.
+	// Further calls of Close do nothing.
 	Close() error
 }

@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// Warnings describes the entries that are valid, but will hardly ever match: a pattern that
-// ends with a space, for example. The policy uses them as they are written, because a
-// correction would give rights that nobody had before.
+// Warnings describes policy entries that are valid but unlikely to match, such as a pattern with a
+// trailing space. They are applied as written, because correcting them automatically could grant
+// unintended permissions.
 func (p *Policy) Warnings() []string { return warnings(p.current.Load().rights) }
 
 func logWarnings(ctx context.Context, logger *slog.Logger, file string, all map[string]Rights) {

@@ -15,16 +15,16 @@ import (
 	"time"
 )
 
-// Policy is a JSON file that gives rights to the names in client certificates:
+// A Policy is loaded from a JSON file that grants permissions to the names in client certificates:
 //
 //	{
 //	  "billing": {"lock": ["invoices/*"], "look": ["*"], "limits": {"locks": 500}},
 //	  "oncall":  {"force": ["*"], "administer": true}
 //	}
 //
-// A name that is not in the file may do nothing. A limit that is left out has a default:
-// 100 000 locks, 5 000 waiters, 64 MiB, 10 000 calls per second, 2 000 connections.
-// All methods may be called concurrently.
+// A name that is not in the file has no permissions. Omitted limits have these defaults: 100 000
+// locks, 5 000 waiters, 64 MiB, 10 000 calls per second, 2 000 connections. A Policy is safe for
+// concurrent use.
 type Policy struct {
 	file      string
 	reloading sync.Mutex
@@ -51,7 +51,8 @@ func OpenPolicy(file string) (*Policy, error) {
 	return p, nil
 }
 
-// Authorize is a Func. It looks up Call.Name.
+// Authorize returns the rights that the policy grants to [Call.Name], or an error if it has no
+// entry for that name. Use it as a [Func].
 func (p *Policy) Authorize(_ context.Context, call Call) (Rights, error) {
 	if call.Certificate == nil && call.User == "" {
 		return Rights{}, errors.New("the caller has no certificate")
@@ -63,8 +64,8 @@ func (p *Policy) Authorize(_ context.Context, call Call) (Rights, error) {
 	return rights, nil
 }
 
-// Reload reads the file again, and reports whether it has changed. After an error, the
-// policy stays as it was.
+// Reload reads the file again, and reports whether it has changed. If it fails, the previous policy
+// stays in effect.
 func (p *Policy) Reload() (changed bool, err error) {
 	p.reloading.Lock()
 	defer p.reloading.Unlock()
@@ -86,8 +87,9 @@ func (p *Policy) Reload() (changed bool, err error) {
 	return true, nil
 }
 
-// Watch calls Reload every second, until ctx ends. It tells both logs which version is
-// in use, and when it cannot use a new one. logger also gets the Warnings. Either log may be nil.
+// Watch calls Reload every second until ctx is done. It logs each version that takes effect, and
+// each new reload error, to both logger and audit. It logs [Policy.Warnings] to logger only. Either
+// logger may be nil.
 func (p *Policy) Watch(ctx context.Context, logger, audit *slog.Logger) {
 	tell := func(level slog.Level, text, result string, more ...any) {
 		more = append(more, "file", p.file)

@@ -10,31 +10,31 @@ import (
 	"github.com/raftlock/raftlock/internal/call/input"
 )
 
-// Func says who makes a call, and what this caller may do. An error refuses the call.
-// The audit log gets the text of the error; the caller does not.
+// A Func identifies the caller of a call, and returns its permissions. If it returns an error, the
+// call is rejected. The error's text is written to the audit log, but not sent to the caller.
 //
-// It is called concurrently, once for each call, and again when Rights.Changed is
-// closed. It should answer at once. ctx has the call's gRPC metadata, and the values
-// that the server's interceptors have added.
+// It is called once per call, and again when Rights.Changed is closed. It must be safe for
+// concurrent use, and should not block. ctx carries the call's gRPC metadata, and any values that
+// the server's interceptors have added.
 type Func func(ctx context.Context, call Call) (Rights, error)
 
-// Call is a call over the network that nobody has checked yet.
+// Call describes a remote call that is about to be authorized.
 type Call struct {
 	// Method is the full gRPC name, such as "/raftlock.RaftLock/Acquire".
 	Method string
-	// Lock is the lock that the call names, or "".
+	// Lock is the name of the lock that the call refers to, or "" if there is none.
 	Lock string
 	// From is the network address of the caller.
 	From string
 	// Certificate is the caller's certificate. It is nil unless TLS has verified it.
 	Certificate *x509.Certificate
-	// User is the name that the host's own login has given to a caller over HTTP: see
-	// embed.BehindLogin. Certificate is nil then.
+	// User is the name of an HTTP caller that your own login has authenticated; see
+	// embed.BehindLogin. If it is set, Certificate is nil.
 	User string
 }
 
-// Name is the name in the caller's certificate: its common name, or else its first URI,
-// or else its first DNS name. Without a certificate it is User, which may be "".
+// Name returns the name in the caller's certificate: its common name, or else its first URI, or
+// else its first DNS name. Without a certificate it returns User, which may be "".
 func (c Call) Name() string {
 	switch cert := c.Certificate; {
 	case cert == nil:
@@ -49,31 +49,33 @@ func (c Call) Name() string {
 	return ""
 }
 
-// Verb is a kind of action.
+// A Verb is a kind of action that [Rights] can permit.
 type Verb string
 
-// The verbs.
+// The actions that a caller can be permitted.
 const (
-	// Look shows a lock with its holder, metadata and waiters, and lists it.
+	// Look permits listing a lock, and reading its holder, metadata and waiters.
 	Look Verb = "look"
-	// Lock takes a lock, waits for it, and renews and releases the caller's own grants.
+	// Lock permits acquiring and waiting for a lock, and renewing and releasing the caller's own
+	// grants.
 	Lock Verb = "lock"
-	// Force takes a lock away from its holder. It includes Look.
+	// Force permits releasing another holder's lock. It implies Look.
 	Force Verb = "force"
-	// Administer shows and changes the members. It gives no right to any lock.
+	// Administer permits listing and changing the members. It grants no access to locks.
 	Administer Verb = "administer"
 )
 
-// Rights are what one caller may do. Whatever they do not allow is refused. The member
-// never changes the slices.
+// Rights are the permissions and limits of one caller. Anything that they do not allow is denied.
+// The member never modifies the slices.
 type Rights struct {
-	// Identity names the caller. It is required, and must be the same at every member.
-	// Grants and waits belong to the identity that made them. It has at most 128 bytes,
-	// does not contain "::", and does not end with ":".
+	// Identity names the caller. It is required, and must be the same at every member. Grants and
+	// waits belong to the identity that made them. It must be at most 128 bytes long, and must not
+	// contain "::" or end with ":".
 	Identity string `json:"-"`
 
-	// Look, Lock and Force are patterns of lock names. A pattern must match the whole
-	// name. "*" stands for any text, also for "/". No other character is special.
+	// Look, Lock and Force list the locks for which the caller has the [Verb] of that name. Each
+	// pattern must match the whole lock name. "*" matches any text, including "/". No other
+	// character is special.
 	Look  []string `json:"look"`
 	Lock  []string `json:"lock"`
 	Force []string `json:"force"`
@@ -81,31 +83,33 @@ type Rights struct {
 	Administer bool   `json:"administer"`
 	Limits     Limits `json:"limits"`
 
-	// Changed, unless it is nil, is closed when these rights may be out of date. The
-	// member then asks again for each call that still waits. Without it, a call keeps its
-	// rights until it ends. Never return a channel that is closed already.
+	// Changed, if not nil, is closed when these rights may be out of date. The member then
+	// authorizes each waiting call again. If it is nil, a call keeps its rights until it returns.
+	// Never return a channel that is already closed.
 	Changed <-chan struct{} `json:"-"`
 }
 
-// Limits bound what one identity may use. Zero means no limit. A call over a limit fails
+// Limits restricts the resources of one identity. Zero means no limit. A call over a limit fails
 // with client.ErrRateLimit.
 type Limits struct {
-	// Locks bounds the grants and the waits of the identity together, in the whole cluster.
+	// Locks limits the identity's combined number of grants and waiters across the cluster.
 	Locks int64 `json:"locks"`
-	// Waiters bounds its waits in the whole cluster. Calls that share a wait, beyond two for
-	// each, count separately against Waiters and Bytes; more fail with client.ErrWaitQueueFull.
+	// Waiters limits the identity's number of waiters across the cluster. If more than two calls
+	// share one waiter, the additional calls are counted separately against Waiters and Bytes, and
+	// fail with client.ErrWaitQueueFull above either limit.
 	Waiters int64 `json:"waiters"`
-	// Bytes bounds the memory of its grants and waits, in the whole cluster. It counts as
-	// raftlock.Limits.Bytes does. The call that crosses the limit still succeeds.
+	// Bytes limits the memory of the identity's grants and waiters across the cluster, estimated as
+	// for raftlock.Limits.Bytes. The call that crosses the limit still succeeds.
 	Bytes int64 `json:"bytes"`
-	// CallsPerSecond bounds its calls at each member, with a burst of one second.
-	// Renewals, releases, cancels and pings each have their own allowance of the same size.
+	// CallsPerSecond limits the identity's call rate at each member, with a burst of one second's
+	// worth. Renewals, releases, cancels and pings each have their own allowance of the same size.
 	CallsPerSecond int64 `json:"calls_per_second"`
-	// Connections bounds the connections on which it makes calls, at each member. Renewals,
-	// releases and cancels may open as many more. It has no effect on a gRPC server of the host's own.
-	// A connection counts from its first call until it closes. So a lower limit refuses only new
-	// connections, and an identity that is removed keeps those that it has.
-	// A Go client uses two connections, so 1 counts as 2.
+	// Connections limits the identity's connections to each member. The same number again is
+	// allowed for renewals, releases and cancels. A Go client uses two connections, so 1 is treated
+	// as 2. The limit has no effect on your own gRPC server.
+	//
+	// A connection counts from its first call until it closes. Lowering the limit or removing the
+	// identity does not close existing connections.
 	Connections int64 `json:"connections"`
 }
 
@@ -124,7 +128,8 @@ func (r *Rights) Allow(verb Verb, lock string) bool {
 
 const maxIdentity = 128
 
-// Validate reports what is wrong with the rights. A member refuses calls with such rights.
+// Validate returns an error if the rights are invalid. A member rejects calls that have invalid
+// rights.
 func (r *Rights) Validate() error {
 	l := r.Limits
 	switch {

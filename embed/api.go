@@ -6,19 +6,20 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/httpapi"
 )
 
-// APIHandler serves locks over HTTP and JSON, for programs in other languages. Mount it at
-// /v1/, or elsewhere with http.StripPrefix. [docs/guides/http.md] describes the requests.
+// APIHandler returns a handler that serves locks over HTTP and JSON, for programs in other
+// languages. Mount it at /v1/, or elsewhere with http.StripPrefix. [docs/guides/http.md] describes
+// the requests.
 //
-// It has the rules of StatusHandler for TLS and for callers from other machines. Authorize,
-// Audit and the metrics see each request as the gRPC call of the same name. Interceptors in
-// ServerOptions do not see it: if they authenticate, wrap this handler to do the same.
-// Your server must limit its connections, because waiting requests do not count in the memory
-// limit for open calls. Its WriteTimeout does not end a wait.
+// It applies the same rules for TLS and remote callers as [Member.StatusHandler]. Authorize, Audit
+// and the metrics see each request as the gRPC call of the same name. Interceptors in ServerOptions
+// do not see it: if they authenticate callers, wrap this handler to do the same. Your server must
+// limit its connections, because waiting requests do not count towards the memory limit for open
+// calls. The server's WriteTimeout does not interrupt a wait for a lock.
 //
-// With Join, an instance checks the caller and passes the call on, in every role. Leases work at
-// every instance. With InitialCluster, a non-member also passes calls on. A caller then gets only
-// what both it and the instance may do. With Authorize and without a Secret, the members count
-// such grants as the instance's, and their leases work only at that instance.
+// With Join, every instance authorizes the caller and forwards the call, and a lease is valid at
+// every instance. With InitialCluster, a non-member also forwards calls, but only those that both
+// the caller and the instance are permitted to make. If Authorize is set without a Secret, the
+// members attribute such grants to the non-member, and their leases are valid only there.
 //
 // [docs/guides/http.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/http.md
 func (m *Member) APIHandler() http.Handler {

@@ -16,23 +16,24 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// TLSFiles names the files of a certificate, its key, and the CAs of the other side.
-// With CA set, the other side must show a certificate.
+// TLSFiles names the files that contain a certificate, its key, and the CAs that verify the other
+// side. If CA is set, the other side must present a certificate.
 type TLSFiles = client.TLSFiles
 
-// TLSStatus describes the TLS of one port of a member.
+// TLSStatus describes the TLS state of one of a member's ports.
 type TLSStatus struct {
 	// Side is "peer" or "client".
 	Side string
-	// Expires is when the certificate, or its CA, expires. It ignores a certificate from a
-	// callback of a tls.Config, and a CA that is not in a file. It is zero if both are ignored.
+	// Expires is the time at which the certificate or its CA expires, whichever is first.
+	// Certificates from a tls.Config callback and CAs that are not read from a file are ignored. If
+	// both are ignored, Expires is zero.
 	Expires time.Time
-	// HandshakeFailures counts the incoming connections whose handshake has failed. A
-	// connection that only closes is not counted.
+	// HandshakeFailures is the number of incoming connections whose handshake failed. Connections
+	// that the other side simply closed are not counted.
 	HandshakeFailures uint64
 }
 
-// TLSStatus describes each port that uses TLS.
+// TLSStatus returns the status of each port that uses TLS.
 func (m *Member) TLSStatus() []TLSStatus {
 	var list []TLSStatus
 	for _, port := range m.certs.ports() {

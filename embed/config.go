@@ -25,124 +25,132 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// Config describes one instance. Most services set only DataDir, Join, Secret, Logger and perhaps
-// Ephemeral, and get most of those from [ConfigFromEnv]. [Settings] has each field's variable and flag.
+// Config configures one instance. Most services set only DataDir, Join, Secret, Logger and perhaps
+// Ephemeral, and get most of those from [ConfigFromEnv]. [Settings] lists each field's environment
+// variable and flag.
 //
 // [Settings]: https://github.com/raftlock/raftlock/blob/main/docs/reference/settings.md
 type Config struct {
 	// --- Every instance ---
 	//
-	// DataDir is this instance's own directory, and is required. It is made if it is missing.
-	// With Join, it may go with its instance: see Ephemeral. In the other modes it must last:
-	// see raftlock.ErrDiskLost, and Readmit.
-	// A relative path counts from the working directory at the start.
+	// DataDir is this instance's data directory. It is required, must not be shared, and is created
+	// if it does not exist. With Join, it may be ephemeral storage; see Ephemeral. In the other
+	// modes it must be persistent; see [raftlock.ErrDiskLost] and Readmit. A relative path is
+	// resolved against the working directory at startup.
 	//
-	// Keep its mode at 0700: a user who can read it can lock it, so that the member cannot start.
-	// Stop a member before you replace its directory. Otherwise closing it can end the next member there.
+	// Keep its mode at 0700, because any user who can read the directory can lock it and prevent
+	// the member from starting. Stop a member before you replace its directory. Otherwise closing
+	// the old member can cause a new member in that directory to fail.
 	DataDir string
-	// Name is unique in the cluster: 1 to 64 bytes of UTF-8 without control characters. With Join,
-	// the default is the host name and a random suffix. Otherwise it is required, and must not change.
+	// Name identifies this instance. It must be unique in the cluster, and consist of 1 to 64 bytes
+	// of UTF-8 without control characters. With Join, the default is the host name and a random
+	// suffix. Otherwise it is required, and must not change.
 	Name string
-	// ClusterName keeps clusters apart that reach each other by mistake; all
-	// members give the same. Default "raftlock".
+	// ClusterName prevents members of different clusters from connecting to each other by mistake.
+	// It must be the same on all members. The default is "raftlock".
 	ClusterName string
-	// Logger gets what an operator wants to know. nil is silent.
+	// Logger receives the instance's log records. Except for audit records, each has the attribute
+	// "process" with the instance's name. If Logger is nil, nothing is logged.
 	Logger *slog.Logger
 
 	// --- The mode: set one of these ---
 	//
-	// Join lets the cluster choose its voters among any number of instances.
-	// It is a DNS name that lists all instances, or their addresses, each as host:port. An entry
-	// may be a list with commas. Off the loopback interface, it needs Secret or PeerTLS.
+	// Join lets the cluster choose its voters among any number of instances. It is a DNS name that
+	// lists all instances, or their addresses, each as host:port. An entry may be a comma-separated
+	// list. Addresses other than loopback require Secret or PeerTLS.
 	//
-	// At the first start, instances wait for `raftlock init`, unless AutoInit is set.
+	// The instances of a new cluster wait until `raftlock init` bootstraps it, unless AutoInit is
+	// set.
 	Join []string
-	// Standalone makes a cluster of one member. Without it, Open refuses an
-	// InitialCluster that names no other member: three instances started like that
-	// would be three clusters, and each would grant the same locks. Only the first
-	// start needs it. Remove it when the cluster gets a second member: on an empty
-	// DataDir it would make another cluster.
+	// Standalone bootstraps a single-member cluster. Without it, Open rejects an InitialCluster
+	// that lists no other member, because several instances started that way would form separate
+	// clusters and grant the same locks. It is needed only for the first start. Unset it when you
+	// add a second member, or a start with an empty DataDir would bootstrap another cluster.
 	//
-	// Give it its own ClusterName and CA. If a larger cluster of the same name takes this address
-	// for that of its own member with this Name, this member ends with raftlock.ErrDiskLost, and
-	// needs a restart. Anybody with a server certificate of its CA can imitate that.
+	// Give a standalone member its own ClusterName and CA. If a larger cluster with the same
+	// ClusterName expects a member with this Name at this address, the standalone member fails with
+	// [raftlock.ErrDiskLost] and must be restarted. Anyone who has a server certificate from its CA
+	// can cause the same failure.
 	Standalone bool
-	// InitialCluster names every member of the first start and the address
-	// where its peers reach it, host:port. At a restart the names must be the
-	// same, or those of the present members. The addresses may change.
+	// InitialCluster maps the name of each initial member to its peer address, as host:port. On a
+	// restart, it must list either the initial or the current members. The addresses may change.
 	//
-	// An instance whose Name is not among them is a non-member, and calls the members.
-	// That needs ListenClient (or ClientListener, or AdvertiseClient) in the
-	// configuration of all instances. See Member.IsMember. A non-member refuses to start if an
-	// address has no host, such as ":7101".
+	// An instance whose Name is not listed runs as a non-member, and sends its calls to the
+	// members; see [Member.IsMember]. This requires ListenClient, ClientListener or AdvertiseClient
+	// on all instances. A non-member fails to start if an address has no host, such as ":7101".
 	InitialCluster map[string]string
 
 	// --- With Join ---
 	//
-	// Ephemeral says that DataDir goes with this instance, as a pod's emptyDir does.
-	// At Close, such a voter waits for a successor. After 4 s, or half of a LeaveTimeout that is set,
-	// it gives its seat up without one, down to one voter. Instances without Ephemeral are preferred as voters.
+	// Ephemeral declares that DataDir is deleted with this instance, like a pod's emptyDir. When an
+	// ephemeral voter is closed, it waits for a replacement. If there is none after 4 s, or after
+	// half of LeaveTimeout if that is set, it leaves the cluster anyway, unless it is the last
+	// voter. Instances with persistent storage are preferred as voters.
 	Ephemeral bool
-	// Zone names what can fail together with this instance. Voters are spread over zones.
+	// Zone is this instance's failure domain, such as an availability zone. Voters are spread
+	// across zones.
 	Zone string
-	// Voters is 3 or 5. Default 3. The leader's value counts.
+	// Voters is the desired number of voters, 3 or 5. The default is 3. The leader's value applies.
 	Voters int
-	// VoterGrace is how long a voter may be silent before it is replaced. Default 10 s.
+	// VoterGrace is how long a voter may be unreachable before it is replaced. The default is 10 s.
 	VoterGrace time.Duration
-	// LeaveTimeout is how long Close waits for the successor of a voter. Default 20 s.
+	// LeaveTimeout is how long Close waits for another instance to replace this one as a voter. The
+	// default is 20 s.
 	LeaveTimeout time.Duration
-	// AdvertisePeer is where other instances reach this one. Default: the address that it listens
-	// at, or its IP address on the route to the others.
+	// AdvertisePeer is the address at which other instances reach this one. The default is the
+	// listen address, or the local IP address that is used to reach the others.
 	AdvertisePeer string
-	// AutoInit founds a cluster when all addresses behind Join answer, they are at least three
-	// instances, and none has ever met a cluster. It is safe only if Join lists every instance that
-	// still runs. Otherwise a partition can make two clusters.
+	// AutoInit bootstraps a cluster without `raftlock init`. It does so once all addresses in Join
+	// respond, there are at least three instances, and none of them has ever been in contact with a
+	// cluster. It is safe only if Join lists every running instance. Otherwise a network partition
+	// can cause a split brain.
 	AutoInit bool
-	// InitPause is required with AutoInit. A new cluster grants nothing for so long, because
-	// holders of a lost one may still work. Give the longest TTL that your programs use.
+	// InitPause is the recovery pause after an automatic bootstrap, and is required with AutoInit.
+	// The new cluster grants no locks for this long, because the holders of a previous cluster may
+	// still be working. Set it to the longest TTL that your programs use.
 	InitPause time.Duration
 
 	// --- With InitialCluster ---
 	//
-	// Readmit lets a member that has lost its disk come back by itself, under a new id, if a
-	// majority is up. Set it on all members. Without TLS between them, whoever has a stopped
-	// member's address can take its place. The leader takes one member at a time, and each name at
-	// most once a minute. It logs a warning.
+	// Readmit lets a member that has lost its data directory rejoin automatically, with a new ID,
+	// if the cluster has a quorum. Set it on all members. Without peer TLS, anyone who takes over a
+	// stopped member's address can join as that member. The leader readmits one member at a time,
+	// and each name at most once a minute, and logs a warning.
 	Readmit bool
 
 	// --- TLS from a secret ---
 	//
-	// Secret replaces all certificate files. Make it with `raftlock secret`.
-	// Both ports then require TLS 1.3 and a certificate. Authorize does not apply to callers
-	// that have the secret. To rotate it, give several, separated by commas: the first one
-	// signs, and all are trusted.
+	// Secret is the cluster secret, from which the instances derive their certificates, so that
+	// they need no certificate files. Create it with `raftlock secret`. The peer and client ports
+	// then require TLS 1.3 and a certificate. Authorize does not apply to callers that have the
+	// secret. To rotate it, list several secrets, separated by commas: the first signs
+	// certificates, and all are trusted.
 	Secret string
-	// CertificateHosts adds host names or IP addresses to the certificate that Secret makes, such as
-	// that of a load balancer. HTTPS callers need them. An entry may be a list with commas, and a
-	// name may begin with "*.".
+	// CertificateHosts adds host names or IP addresses to the certificate derived from Secret, such
+	// as that of a load balancer. HTTPS callers need them to verify the certificate. An entry may
+	// be a comma-separated list, and a name may begin with "*.".
 	CertificateHosts []string
 
 	// --- TLS from your own certificates, or none ---
 	//
-	// PeerTLS encrypts what goes between members; it is used to listen and to
-	// dial. Set ClientAuth to RequireAndVerifyClientCert: whoever is accepted
-	// at this port can take any lock. Without TLS only addresses of
-	// the loopback interface are allowed, unless Insecure is set.
+	// PeerTLS is the TLS configuration for incoming and outgoing connections between members. Set
+	// ClientAuth to RequireAndVerifyClientCert, because anyone who can connect to the peer port can
+	// take any lock. Without TLS, only loopback addresses are allowed, unless Insecure is set.
 	PeerTLS *tls.Config
-	// PeerTLSFiles does the same with files, which are read again when they change.
-	// All three are required. They replace the certificates and CAs of PeerTLS,
-	// which may be nil.
+	// PeerTLSFiles configures peer TLS from files, which are reloaded when they change. All three
+	// files are required. They override the certificates and CAs of PeerTLS, which may be nil.
 	PeerTLSFiles TLSFiles
-	// PeerCheck says what a peer's certificate must name. Default: PeerCheckHost.
+	// PeerCheck selects how a peer's certificate is verified. The default is [PeerCheckHost].
 	PeerCheck PeerCheck
-	// ClientTLS encrypts what goes between this member and its clients. Set
-	// ClientAuth to require certificates of them: without Authorize, whoever is
-	// accepted can take any lock. Without TLS only addresses of the loopback interface are
-	// allowed, unless Insecure is set. Callbacks such as VerifyConnection must not wait for
-	// the network. Only a few handshakes run at a time, so a slow one delays the others.
+	// ClientTLS is the TLS configuration for connections from clients. Set ClientAuth to require
+	// client certificates: without Authorize, anyone who can connect can take any lock. Without
+	// TLS, only loopback addresses are allowed, unless Insecure is set.
+	//
+	// Callbacks such as VerifyConnection must not block on the network. Only a few handshakes run
+	// at a time, so a slow one delays the others.
 	ClientTLS *tls.Config
-	// ClientTLSFiles does the same with files, which are read again when they change.
-	// They replace the certificates and CAs of ClientTLS, which may be nil.
+	// ClientTLSFiles configures client TLS from files, which are reloaded when they change. They
+	// override the certificates and CAs of ClientTLS, which may be nil.
 	ClientTLSFiles TLSFiles
 	// Insecure allows peers and clients without TLS on any network. With Join, peers on other
 	// machines still need Secret or PeerTLS.
@@ -150,106 +158,111 @@ type Config struct {
 
 	// --- Addresses ---
 	//
-	// ListenPeer is where this member listens for its peers, host:port; port 0
-	// picks one (see Member.PeerAddr). Default: the port of AdvertisePeer or else of Join, or this
-	// member's address in InitialCluster; in a cluster of one a port of the loopback interface.
+	// ListenPeer is the host:port on which to listen for peers. Port 0 picks a free port; see
+	// [Member.PeerAddr]. With Join, the default is the port of AdvertisePeer, or else that of Join.
+	// Otherwise it is this member's address in InitialCluster, or a free loopback port if
+	// InitialCluster is empty.
 	ListenPeer string
-	// PeerListener is listened on instead of ListenPeer. The member owns it
-	// from the call on, whatever comes of it. If it fails for good, the member
-	// keeps its connections, and HealthHandler and the status page warn.
-	// After most system errors, the member only logs and keeps accepting.
+	// PeerListener, if not nil, is used instead of ListenPeer. Open and Start take ownership of it,
+	// even if they fail. Most system errors from Accept are logged and retried. If the listener
+	// fails permanently, the member keeps its existing connections, and HealthHandler and the
+	// status page show a warning.
 	PeerListener net.Listener
-	// ListenClient is where this member serves programs that do not embed,
-	// host:port, over gRPC; port 0 picks one (see Member.ClientAddr). If it is empty,
-	// the peer port serves them with Join, unless only the peers have TLS. In the other
-	// modes, no port does.
+	// ListenClient is the host:port on which to serve remote clients over gRPC. Port 0 picks a free
+	// port; see [Member.ClientAddr]. If it is empty, an instance with Join serves clients on its
+	// peer port, unless TLS is configured only for peers. In the other modes, no client port is
+	// opened.
 	ListenClient string
-	// ClientListener is listened on instead of ListenClient. The member owns it
-	// from the call on, whatever comes of it.
+	// ClientListener, if not nil, is used instead of ListenClient. Open and Start take ownership of
+	// it, even if they fail.
 	ClientListener net.Listener
-	// AdvertiseClient is the address, host:port, at which this member serves
-	// programs that do not embed, as it is told to the other members and, while
-	// it leads, to clients. Default: the address that is listened on; when that
-	// is of all interfaces, with the host of AdvertisePeer, or this member's host in
-	// InitialCluster. Set it where clients reach the member by another name or port,
-	// and with Member.RegisterService.
+	// AdvertiseClient is the host:port at which remote clients reach this member. It is announced
+	// to the other members, and to clients while this member is the leader. The default is the
+	// listen address. If that is a wildcard address, the host is taken from AdvertisePeer or from
+	// this member's entry in InitialCluster. Set it if clients use a different name or port, or if
+	// you use [Member.RegisterService].
 	AdvertiseClient string
 
 	// --- Permissions ---
 	//
-	// Authorize says who makes a call over the network, and what this caller may do:
-	// see package access. It also guards Member.RegisterService. If it is nil, whoever
-	// can connect may do everything. Give all members the same. Calls in this process
-	// (Member.Client) are never checked.
+	// Authorize identifies each remote caller and returns its permissions; see package access. It
+	// also applies to [Member.RegisterService]. If it is nil, anyone who can connect has all
+	// permissions. Use the same function on all members. In-process calls through [Member.Client]
+	// are not checked.
 	Authorize access.Func
-	// Audit gets a line for each forced release, change of the members, and refused
-	// call that comes over the network. If it is nil, Logger gets them. It must not block:
-	// these calls wait for their lines. No forced release is left out. So without Authorize,
-	// whoever can connect can make the log grow fast.
+	// Audit receives a record for each forced release, membership change and rejected call from a
+	// remote caller. If it is nil, the records go to Logger. Its handler must not block, because
+	// these calls wait until their records are written. Every forced release is recorded, so
+	// without Authorize, anyone who can connect can make the log grow quickly.
 	Audit *slog.Logger
-	// ServeMembers lets clients see and change who belongs to the cluster (the
-	// gRPC service raftlock.Members), beside taking locks. Off by default: whoever
-	// is accepted could then take the cluster apart.
+	// ServeMembers enables the gRPC service raftlock.Members, which lets clients list and change
+	// the members. It is off by default, because a client with access to it can break up the
+	// cluster.
 	ServeMembers bool
-	// PageRelease lets the page of Member.StatusHandler release locks by force. With
-	// Authorize, the caller also needs the permission for that.
+	// PageRelease lets users of the status page ([Member.StatusHandler]) release locks by force. If
+	// Authorize is set, they also need the permission [access.Force].
 	PageRelease bool
 
 	// --- Memory and limits ---
 	//
-	// Memory is about how many bytes this member may use, at least 64 MiB. It lowers the defaults
-	// of Limits and Snapshots, and the room for clients.
-	// Give all members the same. Also set GOMEMLIMIT for your whole process, or garbage can
-	// double the figure. Zero keeps the defaults, with which a full table needs several GiB.
+	// Memory is the member's approximate memory budget in bytes, at least 64 MiB. It lowers the
+	// defaults of Limits and Snapshots, and the memory available to client connections. Use the
+	// same value on all members. Also set GOMEMLIMIT for the process, or uncollected garbage can
+	// double its memory use. Zero keeps the defaults, with which a full lock table needs several
+	// GiB.
 	Memory int64
-	// Limits bound what callers may ask; those of the leader count.
+	// Limits restricts what callers may request. The leader's limits apply.
 	Limits raftlock.Limits
-	// Snapshots bound the log, on disk and in memory. With the zero value, the log
-	// follows the size of the lock table.
+	// Snapshots limits the size of the raft log, on disk and in memory. With the zero value, the
+	// limit adapts to the size of the lock table.
 	Snapshots raftlock.Snapshots
 
 	// --- Timing ---
 	//
-	// TickInterval is the unit of raft's time. Default 50 ms; 1 ms to 1 min.
+	// TickInterval is the length of a raft tick, the unit of heartbeat and election timeouts. It
+	// must be between 1 ms and 1 min. The default is 50 ms.
 	TickInterval time.Duration
-	// ElectionTicks is how many ticks without a leader make a member campaign.
-	// A leader is heard five times in it, or at every tick if it has fewer
-	// than ten. Default 10; 3 to 1000.
+	// ElectionTicks is the number of ticks without a message from the leader after which a member
+	// starts an election. The leader sends five heartbeats in that time, or one per tick if the
+	// value is below 10. It must be between 3 and 1000. The default is 10.
 	ElectionTicks int
-	// RequestTimeout bounds a call that waits for its commit, not counting the
-	// time in a lock's queue. Default 30 s, at least 10 ms.
+	// RequestTimeout is how long a call may wait to be committed, excluding its time in a lock's
+	// queue. It must be at least 10 ms. The default is 30 s.
 	RequestTimeout time.Duration
 
 	// --- gRPC ---
 	//
-	// ServerOptions are passed to the gRPC server of clients, after the member's
-	// own ones, which they can override: interceptors that check a caller's
-	// credentials, limits, statistics. Some choices weaken the bound on the memory that
-	// clients can take:
+	// ServerOptions are additional options for the gRPC server that serves clients, such as
+	// authentication interceptors, limits or stats handlers. They are applied after the member's
+	// own options, and can override them. Some options weaken the limit on the memory that clients
+	// can use:
 	//
-	//   - With grpc.Creds here, there is no bound. For TLS, use ClientTLS.
+	//   - With grpc.Creds here, there is no limit. For TLS, use ClientTLS.
 	//   - Clients can use each compressor that your program registers. The member counts the
-	//     unpacked request, but not the compressor's own memory. Limit zstd's window.
+	//     decompressed request, but not the compressor's own memory. Limit zstd's window.
 	//   - An interceptor must not both choose a compressor and send the headers.
 	//   - A buffer pool here replaces the member's. Let it offer buffers of 64 KiB, or
-	//     small requests can keep much larger ones.
+	//     small requests can retain much larger ones.
 	//
-	// Unary interceptors do not see the streams of health and reflection. If Authorize
-	// relies on them, it must refuse a call that they have not checked.
+	// Unary interceptors do not see the streaming health and reflection calls. If Authorize relies
+	// on them, it must reject a call that they have not checked.
 	//
-	// grpc.WriteBufferSize, grpc.RPCCompressor, a stream's window and a forced codec have no effect.
+	// grpc.WriteBufferSize, grpc.RPCCompressor, the stream window size and a forced codec have no
+	// effect.
 	ServerOptions []grpc.ServerOption
-	// DialOptions apply to the calls of Member.Client: with Join in every role, and otherwise only
-	// on a non-member. They must not replace the dialer, and Join ignores transport credentials.
-	// Each call is then a unary gRPC call, also on the leader, unless Stream is client.StreamOn.
+	// DialOptions are gRPC options for the calls of [Member.Client]. With Join they apply on every
+	// instance, and otherwise only on non-members. They must not replace the dialer, and transport
+	// credentials are ignored with Join. If any are set, each call is a unary gRPC call, even on
+	// the leader, unless Stream is client.StreamOn.
 	DialOptions []grpc.DialOption
-	// Stream says whether clients may send Acquire, Release and Renew on one stream,
-	// which is much faster. By default they may, unless ServerOptions has other options than
-	// that of oteltrace: unary interceptors do not see calls on a stream.
-	// Set client.StreamOn only if none of your options has to check each call.
-	// Authorize always checks each call.
-	// Member.RegisterService never serves the stream. Where DialOptions apply,
-	// Member.Client uses Stream as client.Config does.
+	// Stream controls whether clients may multiplex Acquire, Release and Renew on one gRPC stream,
+	// which is much faster than unary calls. Unary interceptors do not see those calls, so by
+	// default the stream is enabled only if ServerOptions is empty or has only the option of
+	// package oteltrace. Set client.StreamOn only if none of your options needs to check each call.
+	// Authorize checks each call in either case.
+	//
+	// [Member.RegisterService] never serves the stream. Where DialOptions apply, Stream also
+	// configures [Member.Client], like the field of the same name in [client.Config].
 	Stream client.StreamMode
 
 	env  environment     // of ConfigFromEnv
@@ -257,10 +270,10 @@ type Config struct {
 	late *lateHost       // nil if AdvertisePeer is sure
 }
 
-// ParseCluster reads a list of members for Config.InitialCluster, as a flag or an environment
-// variable gives it: "n1=host:port,n2=host:port". Commas or line ends separate the members. It ignores
-// spaces, quotes around a member or the list, and a trailing comma. It refuses an empty list,
-// name or address, a repeated name or address, and a missing or invalid port.
+// ParseCluster parses a list of the form "n1=host:port,n2=host:port" for Config.InitialCluster.
+// Members are separated by commas or newlines. Spaces, quotes around a member or the list, and a
+// trailing comma are ignored. It returns an error for an empty list, name or address, a duplicate
+// name or address, and a missing or invalid port.
 func ParseCluster(s string) (map[string]string, error) {
 	parts := parse.List(s)
 	if len(parts) == 0 {

@@ -41,7 +41,7 @@
 //   - Join (RAFTLOCK_JOIN) is for production. Give all instances one DNS name that lists them, a
 //     Secret and a DataDir, and bootstrap with "raftlock init". The cluster then [chooses its voters].
 //     Set Ephemeral if the directory is not on a persistent volume.
-//   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance, for a laptop.
+//   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance, for development.
 //   - InitialCluster (RAFTLOCK_INITIAL_CLUSTER) lists [fixed members], which keep their names and disks.
 //
 // [Start] waits until the cluster serves, and [Open] does not. Call [Member.Close] at each

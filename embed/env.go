@@ -25,13 +25,16 @@ import (
 // Quotes and spaces around a value are ignored, and an empty variable counts as not set.
 //
 // RAFTLOCK_STANDALONE=true needs nothing else: Name is then "standalone", and DataDir is
-// "raftlock-data" in the working directory. The member follows changes of the file in RAFTLOCK_POLICY.
+// "raftlock-data" in the working directory. The member reloads the file named by RAFTLOCK_POLICY
+// when it changes.
 //
-// What you set in the result wins. The variables for certificate files also yield to a Secret, and
-// to a PeerTLS or ClientTLS that has a certificate. If they name a CA, it must also verify callers with its own.
+// Fields that you set in the result override the environment. The variables for certificate files
+// are ignored if Secret is set, or if PeerTLS or ClientTLS has its own certificate. But if the
+// variables name a CA, a tls.Config overrides them only if it also verifies callers against its own
+// CAs.
 //
-// The error names each variable that cannot be read. Open checks whether the values fit together.
-// Set Logger: Open warns there of variables that have no effect, or look misspelled.
+// The error names each variable that is invalid. Open checks that the values are consistent. If
+// Logger is set, Open also warns about variables that have no effect, or look misspelled.
 //
 // [Settings]: https://github.com/raftlock/raftlock/blob/main/docs/reference/settings.md
 func ConfigFromEnv() (Config, error) {

@@ -9,14 +9,15 @@ import (
 	"github.com/raftlock/raftlock/access"
 )
 
-// BehindLogin lets your own login name the callers of StatusHandler, APIHandler or ProtectMetrics.
-// user returns the name of a request's sender, or "" to refuse the request with 403. It may be called
-// concurrently, and an open page makes a new request every 10 s, so that a logout ends its updates.
-// It must not trust a header that the sender can set.
+// BehindLogin wraps StatusHandler, APIHandler or ProtectMetrics so that your own login
+// authenticates their callers. user returns the name of the logged-in user, or "" to reject the
+// request with status 403. It must be safe for concurrent use, and must not trust a header that the
+// sender can set. An open status page reconnects every 10 s, so it stops updating after a logout.
 //
-// The name replaces the client certificate, and the rules about TLS and other machines: your server
-// must protect the connection. Config.Authorize gets it as access.Call.Name. Without Authorize, every
-// user can see and take every lock. No name has the rights of the Secret.
+// The name is used instead of a client certificate, and the checks for TLS and remote callers are
+// skipped, so your server must secure the connection. Config.Authorize receives the name as
+// [access.Call.Name]. Without Authorize, every user can see and take every lock. No user name
+// grants the privileges of the cluster secret.
 //
 // Only requests through the returned handler are affected.
 func BehindLogin(handler http.Handler, user func(*http.Request) string) http.Handler {

@@ -33,8 +33,8 @@ const (
 	drainLimit = time.Second
 )
 
-// Member is this instance's part in a cluster, whether or not it stores the locks: see
-// [Member.IsMember]. All methods may be called concurrently.
+// A Member is a running instance of a lock cluster. Despite the name, it may be a non-member, which
+// stores no locks; see [Member.IsMember]. It is safe for concurrent use.
 type Member struct {
 	core     core
 	peerAddr string
@@ -61,23 +61,24 @@ type Member struct {
 // Member must stay comparable: that is a part of its API.
 var _ map[Member]struct{}
 
-// Open opens a member: it recovers the data directory, listens, and begins to
-// look for the other members, without waiting for them. It needs no quorum.
-// Errors: a fault in cfg, which names the field, an address that cannot be
-// listened on, or one around raftlock.ErrLocked, ErrCorrupt, ErrWrongCluster, ErrRemoved
-// or ErrDiskLost. On an error nothing stays open.
+// Open starts an instance without waiting for a quorum. It loads the data directory, opens the
+// listeners, and connects to the other members in the background.
+//
+// Open returns an error if a field of cfg is invalid, which the error names, or if it cannot listen
+// on an address. The error may also wrap [raftlock.ErrLocked], [raftlock.ErrCorrupt],
+// [raftlock.ErrWrongCluster], [raftlock.ErrRemoved] or [raftlock.ErrDiskLost]. If Open fails, it
+// leaves nothing open.
 func Open(cfg Config) (*Member, error) {
 	return open(cfg, func(addr string) (net.Listener, error) { return listenSoon(context.Background(), addr) })
 }
 
-// Start is Open, and waits until the member can serve. ctx bounds that wait
-// only: give it a deadline, since the first start waits for "raftlock init", or for all
-// fixed members. The error then says what is missing. Beyond Open's errors
-// Start returns what ended the member, such as raftlock.ErrDiskLost. On an error nothing
-// stays open.
+// Start is like [Open], but waits until the instance can serve calls. ctx limits only this wait.
+// Give it a deadline, because a new cluster waits for "raftlock init", or for all fixed members. If
+// ctx is done first, the error says what is missing. If the member fails during the wait, Start
+// returns the cause, such as [raftlock.ErrDiskLost]. If Start fails, it leaves nothing open.
 //
-// Start also waits for names that DNS does not know yet, and its error says which. That
-// includes the names that this member listens at, for which Open fails at once.
+// Start also waits for host names that do not resolve yet, and lists them in its error. This
+// includes the instance's own listen addresses, for which Open fails immediately.
 func Start(ctx context.Context, cfg Config) (*Member, error) {
 	m, err := open(cfg, listenWhenResolved(ctx, logname.With(cfg.Logger, cfg.Name)))
 	if err != nil {
@@ -94,34 +95,36 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	return nil, errors.Join(err, m.Close())
 }
 
-// IsMember reports whether this instance stores the locks. With Join, that changes: it does so while
-// it is a voter or a learner.
+// IsMember reports whether this instance stores the locks. With Join, that is true while it is a
+// voter or a learner, so the result can change.
 //
-// With InitialCluster, it does so if that list names it. A non-member then listens nowhere, and
-// writes nothing to DataDir. Its calls use the certificate of ClientTLS, and Authorize applies to them.
+// With InitialCluster, it is true if the instance is listed there. A non-member opens no ports, and
+// writes nothing to DataDir. Its calls use the certificate of ClientTLS, and Authorize applies to
+// them.
 func (m *Member) IsMember() bool { return m.Node() != nil }
 
-// Name is Config.Name, or the name that an instance with Join has chosen.
+// Name returns Config.Name, or the generated name if that is empty with Join.
 func (m *Member) Name() string { return m.core.Name() }
 
 // Client returns the client for [client.Do] and all other lock calls.
 //
-// With Join, all callers share one client, and its Close does nothing. Its holds and waits outlast
-// a change of the role, and Authorize does not apply to it. In the other modes, a member returns
-// [raftlock.Node.Client], and a non-member a shared client.
+// With Join, all callers share one client, and its Close does nothing. Its locks and pending
+// acquires survive a change of the instance's role, and Authorize does not apply to it. In the
+// other modes, a member returns [raftlock.Node.Client], and a non-member a shared client.
 func (m *Member) Client() client.Client { return m.core.Client() }
 
-// Node returns the node beneath. It is nil unless IsMember.
-// With Join, do not keep or close it: it ends when this instance stops being a member.
+// Node returns the underlying node, or nil if this instance is not a member. With Join, do not
+// retain or close it: it shuts down when the instance stops being a member.
 func (m *Member) Node() *raftlock.Node { return m.core.Node() }
 
-// Ready is closed when the member can serve.
+// Ready returns a channel that is closed once the instance can serve calls.
 func (m *Member) Ready() <-chan struct{} { return m.core.Ready() }
 
-// Done is closed when the member has ended, by Close or by a failure.
+// Done returns a channel that is closed when the member has been closed or has failed.
 func (m *Member) Done() <-chan struct{} { return m.core.Done() }
 
-// Err is nil while the member runs and after Close, otherwise what ended it.
+// Err returns the error that caused the member to fail. It returns nil while the member is running,
+// and after a normal Close.
 func (m *Member) Err() error {
 	if err := m.failed.Load(); err != nil {
 		return *err
@@ -129,11 +132,11 @@ func (m *Member) Err() error {
 	return m.core.Err()
 }
 
-// PeerAddr is the address at which this member listens for its peers.
+// PeerAddr returns the address on which the member listens for peers.
 func (m *Member) PeerAddr() string { return m.peerAddr }
 
-// ClientAddr is the address at which this member listens for programs that do
-// not embed, empty when it does not.
+// ClientAddr returns the address on which the member listens for remote clients, or "" if there is
+// none.
 func (m *Member) ClientAddr() string {
 	if m.outlet == nil {
 		return ""
@@ -141,54 +144,56 @@ func (m *Member) ClientAddr() string {
 	return m.outlet.listener.Addr().String()
 }
 
-// RegisterService registers the service raftlock.RaftLock with a gRPC server of
-// the host's own, before that serves. Give Config.AdvertiseClient the address of
-// that server. Close ends what the service serves, and not the server: stop it
-// afterwards. Before Close, GracefulStop would hang for as long as a caller waits for a lock.
-// What the host should set on it, so that clients that ping every
-// 30 s are not sent away, is keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
-// PermitWithoutStream: true}.
+// RegisterService registers the service raftlock.RaftLock on your own gRPC server. Call it before
+// the server starts, and set Config.AdvertiseClient to the server's address. Clients ping every
+// 30 s, so configure the server with keepalive.EnforcementPolicy{MinTime: 5 * time.Second,
+// PermitWithoutStream: true}, or it will disconnect them.
 //
-// With Join, every instance registers it, and raftlock.Discovery. A non-member forwards lock calls
-// to the leader. With InitialCluster, a non-member registers nothing.
+// [Member.Close] ends the service's calls, but does not stop the server. Stop the server after
+// Close, because GracefulStop blocks while any caller is waiting for a lock.
 //
-// The member cannot limit the connections, open calls or unread answers of that server.
-// A hostile client can fill its memory, so let only your programs connect.
+// With Join, every instance registers the service, along with raftlock.Discovery, and a non-member
+// forwards lock calls to the leader. With InitialCluster, a non-member registers nothing.
+//
+// The member cannot limit your server's connections, open calls or unread responses. A hostile
+// client can exhaust its memory, so allow only trusted programs to connect.
 func (m *Member) RegisterService(registrar grpc.ServiceRegistrar) {
 	if m.core.listens() {
 		m.service.Register(registrar)
 	}
 }
 
-// RegisterDiagnostics adds the service raftlock.Diagnostics to the server of RegisterService. Without it,
-// the clients of that server cannot report nested waits or lost locks, and the command shows no history
-// there. Its answers name locks and holders, so your interceptors must guard it like raftlock.RaftLock.
+// RegisterDiagnostics adds the service raftlock.Diagnostics to the server that you passed to
+// [Member.RegisterService]. Without it, the clients of that server cannot report nested waits or
+// lost locks, and the raftlock command shows no history through it. Its responses contain the names
+// of locks and holders, so your interceptors must protect it like raftlock.RaftLock.
 func (m *Member) RegisterDiagnostics(registrar grpc.ServiceRegistrar) {
 	if m.core.listens() {
 		m.service.RegisterDiagnostics(registrar)
 	}
 }
 
-// HealthHandler answers HTTP requests with status 200 when this member can serve
-// now, otherwise with 503, and the reason as text. An instance that is no member
-// asks a member at most every 200 ms, and repeats that answer meanwhile.
+// HealthHandler returns a handler that responds with status 200 if the instance can currently serve
+// calls, and otherwise with 503 and the reason in plain text. A non-member gets the result from a
+// member, and caches it for 200 ms.
 //
 // Without a quorum, it fails on all instances. For a readiness probe, see [Member.ReadinessHandler].
 func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler() }
 
-// Close ends this instance's part gracefully. With Join, a voter first waits up to LeaveTimeout for
-// a successor, and serves meanwhile.
+// Close shuts the instance down gracefully. With Join, a voter first waits up to LeaveTimeout for a
+// replacement, and keeps serving in the meantime.
 //
-// Close then waits up to 3 s for releases that are under way, and for work under [client.Do],
-// [client.Lead] or a mutex.Set whose context has ended. A Set also releases the names that it
-// only keeps. So another instance gets those locks at once.
+// Close then waits up to 3 s for releases in progress, and for work under [client.Do],
+// [client.Lead] or a mutex.Set whose context is done. A Set also releases the idle locks that it
+// keeps. Other instances can then acquire those locks immediately.
 //
-// The member then no longer counts as healthy, takes no new
-// calls from other programs, sends those that wait in a queue to another member,
-// where they keep their place, and lets the others be answered. Then it hands the
-// leadership to another member, fails what is pending, and lets go of the
-// listeners and the data directory. That takes at most 5 s. Close may be called again.
-// It releases no lock itself: one whose work goes on is held until its TTL ends.
+// Next, the member reports itself as unhealthy, and rejects new remote calls. It redirects waiting
+// callers to another member, where they keep their queue positions, and lets other calls finish.
+// Finally, it transfers the leadership, fails any remaining calls, and closes the listeners and the
+// data directory. These steps take at most 5 s.
+//
+// Close does not release locks that are still in use; they expire with their TTL. It is safe to
+// call Close more than once.
 func (m *Member) Close() error {
 	m.closing.Do(func() {
 		m.running.Store(false)

@@ -7,9 +7,8 @@ import (
 	"github.com/raftlock/raftlock/metrics"
 )
 
-// Metrics returns what this member has measured. Give the member to
-// prommetrics.NewMember to export that to Prometheus. It also works after Close, and
-// returns when ctx ends.
+// Metrics returns the member's current metrics. It returns early if ctx is done, and may be called
+// after Close. To export the metrics to Prometheus, use prommetrics.NewMember.
 func (m *Member) Metrics(ctx context.Context) metrics.Member {
 	all := m.core.Metrics(ctx)
 	all.AcquiresShed += m.apiShed.Load()

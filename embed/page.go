@@ -36,27 +36,29 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 	})
 }
 
-// StatusHandler returns a live page of the cluster: members, locks, holders and queues.
-// Mount it at any path. With ?format=json it answers in JSON. It is read-only unless
+// StatusHandler returns a handler for the live status page, which shows members, locks, holders and
+// queues. Mount it at any path. With ?format=json it responds with JSON. It is read-only unless
 // Config.PageRelease is set.
 //
-// It follows the rules for clients, and answers 403 otherwise. Without TLS it serves only
-// callers on this machine that ask for localhost or a loopback address, unless Insecure is
-// set. If clients must use TLS or show a certificate, so must the page's callers: see
-// StatusTLS, or use BehindLogin. Authorize decides what they see.
-// With a ClientTLS.GetConfigForClient, your server must have verified a client certificate.
-// A caller that is over its calls per second gets 429. A member serves 32 viewers at a time.
-// An identity gets half of the places that others leave, so at most 16. Releases have the
-// same limits, counted separately.
-// If your server speaks HTTP/2, set its HTTP2.WriteByteTimeout. Otherwise the request of a viewer
-// that does not read never ends. Only 96 such requests give their places to others.
-// The caller's address is Request.RemoteAddr. On a Unix socket, the client can choose that.
+// Callers must meet the same requirements as gRPC clients, or they get status 403. Without TLS, the
+// handler serves only local callers whose request is for localhost or a loopback address, unless
+// Insecure is set. If clients must use TLS or present a certificate, so must the page's callers;
+// see [Member.StatusTLS] and [BehindLogin]. If ClientTLS.GetConfigForClient is set, your server
+// must have verified a client certificate. Authorize determines what a caller can see. The caller's
+// address is taken from Request.RemoteAddr, which a client on a Unix socket can choose freely.
+//
+// A caller that exceeds its rate limit gets status 429. A member serves up to 32 viewers at a time.
+// One identity may use half of the slots that others are not using, so at most 16. Forced releases
+// have separate limits of the same size.
+//
+// If your server uses HTTP/2, set HTTP2.WriteByteTimeout. Otherwise a request blocks forever if its
+// viewer stops reading, and the handler can reclaim the slots of only 96 such requests.
 func (m *Member) StatusHandler() http.Handler { return m.page.handler }
 
-// ProtectMetrics applies the rules of StatusHandler to your handler of this member's
-// metrics. With Authorize, the caller must be allowed to look at all locks, or to
-// administer: the metrics count all locks. If the caller loses that permission, the
-// request's context ends. Its cause is then client.ErrPermissionDenied.
+// ProtectMetrics wraps your metrics handler with the access checks of [Member.StatusHandler]. The
+// metrics cover all locks, so if Authorize is set, the caller needs [access.Look] for all locks, or
+// [access.Administer]. If the caller loses that permission, the request's context is cancelled with
+// the cause client.ErrPermissionDenied.
 func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, err := m.clientOf(w, r)
@@ -74,12 +76,13 @@ func (m *Member) ProtectMetrics(next http.Handler) http.Handler {
 	})
 }
 
-// StatusTLS returns the TLS configuration of the client port, for an HTTP/1.1 server of
-// StatusHandler or APIHandler. It follows renewed files. It is nil if clients use no TLS.
+// StatusTLS returns the TLS configuration of the client port, for an HTTP/1.1 server that serves
+// StatusHandler or APIHandler. The configuration picks up renewed certificate files. StatusTLS
+// returns nil if clients do not use TLS.
 //
-// Your server makes the handshakes, so the limits of the client port do not apply. A stranger's
-// handshake can take over 100 ms of a processor, and a flood can starve the member. Keep strangers
-// away from that port, or limit the connections of each host.
+// Your server performs the handshakes, so the client port's limits do not apply. A hostile
+// handshake can cost over 100 ms of CPU time, and a flood of them can starve the member. Do not
+// expose the port to untrusted networks, or limit the connections per host.
 func (m *Member) StatusTLS() *tls.Config {
 	if m.certs.client == nil {
 		return nil

@@ -6,21 +6,20 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 )
 
-// PeerCheck says how a member knows that a peer is the member it claims to be.
+// PeerCheck selects how a member verifies that a peer is the member it claims to be.
 //
-// Give server certificates of the peers' CA only to members. Whoever has one can pose as
-// a new member. That is enough to stop a cluster that has only one member.
+// Issue server certificates from the peer CA only to members. Anyone who has one can pose as a new
+// member, which is enough to stop a single-member cluster.
 type PeerCheck string
 
 const (
-	// PeerCheckHost is the default. The peer's certificate must be valid for servers, and
-	// name the host in that member's address. If PeerTLS has a ServerName, it must name
-	// that instead.
+	// PeerCheckHost is the default. It requires a server certificate that is valid for the host in
+	// the peer's address, or for PeerTLS.ServerName if that is set.
 	PeerCheckHost PeerCheck = "host"
-	// PeerCheckName also wants the member's name as the certificate's common name, or as
-	// one of its DNS names. Use it if members share a host or a ServerName.
+	// PeerCheckName is like PeerCheckHost, but also requires the member's name as the certificate's
+	// common name, or as one of its DNS names. Use it if members share a host or a ServerName.
 	PeerCheckName PeerCheck = "name"
-	// PeerCheckOff lets whoever passes the TLS handshake act as any member.
+	// PeerCheckOff lets anyone who completes the TLS handshake act as any member.
 	PeerCheckOff PeerCheck = "off"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// DB runs fenced transactions on a SQL database. It stores the highest token of each lock in
+// A DB runs fenced transactions on a SQL database. It stores the highest token of each lock in
 // a table of its own, and keeps nothing in memory. It is safe for concurrent use.
 //
 // DB is for exclusive locks. The holders of a read lock or a semaphore have different
@@ -67,8 +67,9 @@ func (d *DB) CreateTable(ctx context.Context) error {
 	return nil
 }
 
-// And returns a DB whose transactions check their token for these names too. It is for a holder of
-// several locks with one token, as with client.And. [DB.Once] stores the due time only for its own name.
+// And returns a DB whose transactions also check their token for the given names. Use it when one
+// token covers several locks, as with client.And. [DB.Once] stores the due time only under the name
+// that is passed to it.
 func (d *DB) And(names ...string) *DB {
 	wider := *d
 	wider.and = slices.Concat(d.and, names)
@@ -80,8 +81,8 @@ func (d *DB) And(names ...string) *DB {
 // seen a higher token, Tx returns [ErrStale] without calling fn.
 //
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
-// or if fn returns an error, which Tx then returns. After an error of the commit itself, the
-// transaction may have committed.
+// or if fn returns an error, which Tx then returns. If the commit itself returns an error, the
+// transaction may still have committed.
 //
 // Transactions with the same token run in parallel, except in SQLite. The first one with a new
 // token waits for the open transactions of earlier holders; see [WithIdleTimeout].
@@ -114,7 +115,7 @@ func (d *DB) RawTx(ctx context.Context, name string, token int64, fn func(driver
 	return err
 }
 
-// RawOnce is like [DB.Once], with a function as for [DB.RawTx].
+// RawOnce is like [DB.Once], but passes fn the driver's connection, as [DB.RawTx] does.
 func (d *DB) RawOnce(ctx context.Context, name string, token int64, due time.Time, fn func(driverConn any) error) (ran bool, err error) {
 	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onDriver(fn))
 }

@@ -5,28 +5,27 @@ import (
 	"fmt"
 )
 
-// ErrStale says that a greater token of the resource was seen before: another
-// holder has the lock, or had it after this one. Nothing was done. To repeat the
-// call with the same token is in vain; the caller has lost the lock, and does what
-// it does then. errors.As finds a *StaleError.
+// ErrStale is returned if the resource has already seen a higher token, which means that the caller
+// has lost the lock to another holder. The operation was not performed, and a retry with the same
+// token fails too. For details, use errors.As with a [*StaleError].
 var ErrStale = errors.New("fence: stale token")
 
-// ErrInvalidToken says that what was given is no token: tokens are whole numbers
-// of at least 1. Nothing was done; the caller has a bug, or sent no token.
+// ErrInvalidToken is returned if a token is missing or is not a positive integer. The operation was
+// not performed.
 var ErrInvalidToken = errors.New("fence: invalid token")
 
-// StaleError is ErrStale with the names: errors.Is(err, ErrStale) holds.
+// StaleError describes a rejected token. It wraps [ErrStale].
 type StaleError struct {
-	Resource string // what was to be read or written
-	Token    int64  // the token that was refused
-	Greatest int64  // the greatest token, or floor, that was seen; greater than Token
+	Resource string // the name of the resource
+	Token    int64  // the rejected token
+	Greatest int64  // the highest token or floor seen so far; greater than Token
 }
 
 func (e *StaleError) Error() string {
 	return fmt.Sprintf("%v: resource %q has seen token %d, refused token %d", ErrStale, e.Resource, e.Greatest, e.Token)
 }
 
-// Unwrap is ErrStale.
+// Unwrap returns [ErrStale].
 func (e *StaleError) Unwrap() error { return ErrStale }
 
 // invalidToken quotes the value, which was an argument or a header.

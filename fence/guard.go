@@ -6,10 +6,11 @@ import (
 	"sync"
 )
 
-// Guard remembers the greatest token it has seen for each resource, and refuses
-// smaller ones. A resource is any name: of a row, a file, a device. The zero
-// Guard is ready to use; it must not be copied after that. All methods may be
-// called by many goroutines at once.
+// A Guard records the highest fencing token that it has seen for each resource, and rejects lower
+// ones. A resource is identified by any string, such as the name of a row, file or device.
+//
+// The zero Guard is ready to use, and must not be copied after first use. A Guard is safe for
+// concurrent use.
 type Guard struct {
 	mu struct {
 		sync.Mutex
@@ -24,14 +25,12 @@ type mark struct {
 	turn     chan struct{} // has room for one value, which is there while somebody acts; never closed
 }
 
-// Check notes a token as seen, and refuses it with ErrStale when a greater one of
-// the resource was seen before. A token below 1 is refused with ErrInvalidToken.
-// It does not block.
+// Check records token for resource, without blocking. It returns [ErrStale] if a higher token was
+// already recorded, and [ErrInvalidToken] if token is less than 1.
 //
-// Between Check and what the caller does next a greater token may come and act:
-// use Do for whatever must not be done after that. Check is for what Do cannot
-// hold together: to tell a guard at a start the token that is stored with the
-// data, or to refuse early, before the body of a long request is read.
+// A newer holder may act right after Check returns, so use [Guard.Do] to protect an operation. Use
+// Check to load a stored token at startup, or to reject a request early, before reading a large
+// body.
 func (g *Guard) Check(resource string, token int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -39,17 +38,17 @@ func (g *Guard) Check(resource string, token int64) error {
 	return err
 }
 
-// Admit is Check for a lock that several may hold at once. Their tokens differ, so
-// Check would refuse all but the newest. Pass the holder's token and its floor
-// (Lock.Floor): the smallest token that was still valid. Admit remembers the greatest
-// floor, and refuses a token below it with ErrStale. A floor that is not within 1
-// and the token is ErrInvalidToken. Admit does not block.
+// Admit is like Check, for shared locks and semaphores. Their holders have different tokens, so
+// Check would reject all but the newest. Pass the holder's token and its floor (Lock.Floor), which
+// is the lowest token that was still valid. Admit records the highest floor, and returns [ErrStale]
+// for a token below it. It returns [ErrInvalidToken] unless floor is between 1 and token. It does
+// not block.
 //
-// For a holder that is alone, the floor is its token. So a writer may use Check or
-// Do on the same resource.
+// An exclusive holder's floor equals its token, so a writer may use Check or Do on the same
+// resource.
 //
-// Admit cannot refuse a holder whose share has ended while an older share is still
-// held. If that matters, use one lock for each permit.
+// Admit cannot reject a holder whose share has ended while an older share is still held. If that
+// matters, use one lock for each permit.
 func (g *Guard) Admit(resource string, token, floor int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -57,20 +56,16 @@ func (g *Guard) Admit(resource string, token, floor int64) error {
 	return err
 }
 
-// Do runs act if the token is not smaller than the greatest one of the resource,
-// and returns what act returns. Otherwise act is not called, and the error is
-// ErrStale. A token below 1 is refused with ErrInvalidToken.
+// Do calls act and returns its error, unless resource has seen a higher token. In that case it
+// returns [ErrStale] without calling act. It returns [ErrInvalidToken] if token is less than 1.
 //
-// Actions on one resource run one after the other. Do waits until those before it
-// have ended, and compares again then: an action is refused if a greater token
-// came while it waited. The end of ctx ends this wait with ctx's error, without a
-// call of act; it does not reach into an action that has begun, which may use ctx
-// itself. While an action hangs, that of a newer holder waits: give actions an
-// end, such as ctx's.
+// Actions on one resource run one at a time. Do waits for earlier actions, and then checks the
+// token again, in case a higher one has arrived. If ctx is done during this wait, Do returns the
+// context's error without calling act. Do does not interrupt a running action, and an action that
+// hangs blocks newer holders, so act should honor ctx or have its own timeout.
 //
-// Reads for the sake of a later write belong into Do as well. The token stays seen
-// when act fails or panics. An action must not call Do for its own resource: it
-// would wait for itself.
+// Also use Do for reads on which a later write depends. The token stays recorded even if act fails
+// or panics. act must not call Do for the same resource, because that would deadlock.
 func (g *Guard) Do(ctx context.Context, resource string, token int64, act func() error) error {
 	m, err := g.enter(resource, token)
 	if err != nil {
@@ -91,10 +86,9 @@ func (g *Guard) Do(ctx context.Context, resource string, token int64, act func()
 	return act()
 }
 
-// Forget drops what the guard knows of a resource: any token is let through next.
-// It is for a resource that is gone for good, and to mend a mark that was set by a
-// number which was no token. A stale writer can still come for a resource that was
-// forgotten too soon. It does not wait for actions that run.
+// Forget deletes the recorded token of resource, so that the next token is accepted, even a stale
+// one. Use it when a resource is permanently deleted, or after a caller has sent a bogus high
+// token. Forget does not wait for running actions.
 func (g *Guard) Forget(resource string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -104,7 +98,7 @@ func (g *Guard) Forget(resource string) {
 	}
 }
 
-// Len is how many resources the guard remembers.
+// Len returns the number of resources that the guard is tracking.
 func (g *Guard) Len() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -6,26 +6,25 @@ import (
 	"strings"
 )
 
-// Header is the header of a request that carries its token, in decimal digits.
+// Header is the HTTP request header that carries the fencing token, as a decimal number.
 const Header = "Fencing-Token"
 
-// Handler lets requests through to next as Do lets actions: each with the token
-// of its Fencing-Token header and for the resource that the request is for, one at
-// a time for each resource. Other requests do not reach next:
+// Handler returns a handler that calls next under [Guard.Do], with the token from the request's
+// Fencing-Token header. Requests for the same resource are served one at a time. In these cases, it
+// responds without calling next:
 //
 //	400 Bad Request          no token, several, or one that ParseToken refuses
 //	412 Precondition Failed  a stale token: the caller has lost the lock, and must not try again with it
 //	503 Service Unavailable  the request's context ended while it waited for its turn
 //
-// resource is called before anything else, by many goroutines at once. It says
-// whom the request is for and must not read the body. What it makes of a path that
-// callers choose is remembered; see Guard.Forget.
+// The function resource returns the name of the resource that a request refers to. It is called
+// first, must be safe for concurrent use, and must not read the body. The guard retains each name,
+// which matters if callers can choose them; see [Guard.Forget].
 //
-// A request has the resource to itself until next returns, the reading of its body
-// included: set the server's ReadTimeout, or a slow sender keeps a newer holder
-// waiting. Wrap the methods that read as well as those that write, if what is read
-// decides what is written. Next finds the token in the header, with ParseToken, and
-// stores it with the data, so that it is known after a restart.
+// A request has exclusive access to its resource until next returns, including while its body is
+// read. Set the server's ReadTimeout, so that a slow sender cannot block a newer holder. Wrap reads
+// as well as writes if the writes depend on them. next should read the token from the header with
+// [ParseToken], and store it with the data, so that it survives a restart.
 func (g *Guard) Handler(resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := resource(r)

@@ -33,8 +33,8 @@ func WithTable(name string) Option { return func(o *options) { o.table = name } 
 // To use several levels, make a DB for each.
 func WithIsolation(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = level } }
 
-// WithIdleTimeout has the database end a transaction that sends no statement for d, so that a
-// frozen holder does not block its successor. It applies to a healthy holder too. The default is
+// WithIdleTimeout makes the database abort a transaction that sends no statement for d, so that a
+// frozen holder does not block the next holder. It applies to a healthy holder too. The default is
 // 30 seconds, and zero sets no timeout. A shorter timeout of the connection stays in effect.
 //
 // MySQL rounds d up to whole seconds. SQLite has no such timeout.

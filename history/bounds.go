@@ -2,29 +2,29 @@ package history
 
 import "time"
 
-// Bounds are the times that the rules allow. The zero value means the defaults,
-// which are those of a cluster with its own defaults; greater ones let the rules
-// be silent more often, but for Keeps, which is the other way around.
+// Bounds are the timing tolerances of [History.Check]. Zero fields select the defaults, which suit
+// a cluster with default settings. Higher values of Late and Echo make the check more lenient.
+// Higher values of Quick and Keeps make it stricter.
 type Bounds struct {
-	// Late is how much later than promised a grant may end, or a waiter be
-	// served, while the cluster is seen to serve, and to make changes: 20 ms are
-	// promised, and a busy machine adds to that. Default 1 s.
+	// Late is how late a grant may expire, or a waiter may be served, while the history shows that
+	// the cluster is serving and committing changes. The cluster promises 20 ms, but a busy machine
+	// adds to that. The default is 1 s.
 	Late time.Duration
 
-	// Quick is how far apart answers may be for the cluster to count as serving
-	// in between. It must be shorter than an election takes: time without a leader
-	// is added to what holders have. Default 100 ms.
+	// Quick is the longest gap between responses during which the cluster still counts as serving.
+	// It must be shorter than an election, because TTLs stop counting down without a leader. The
+	// default is 100 ms.
 	Quick time.Duration
 
-	// Keeps is for how long a waiting Acquire keeps its place for certain: a
-	// caller that is cut off for longer than 2 s may lose it, and a history does
-	// not show who was cut off. Where nothing was, let it be an hour. Its own
-	// timeout and TTL bound it too. Default 2 s.
+	// Keeps is how long a waiting Acquire is assumed to keep its queue position, unless its timeout
+	// or TTL is shorter. A caller that is disconnected for more than 2 s may lose its position, and
+	// a history does not record disconnects. If there were none, you can set it to an hour. The
+	// default is 2 s.
 	Keeps time.Duration
 
-	// Echo is for how long an attempt that was given up may still have an effect
-	// when another one of the call was answered. What renews, or has no RequestID, may
-	// have had several, and can be known to be over only after that. Default 10 s.
+	// Echo is how long an abandoned attempt may still take effect after another attempt of the same
+	// call was answered. A renewal, or a call without a RequestID, may take effect more than once,
+	// so it counts as finished only after this time. The default is 10 s.
 	Echo time.Duration
 }
 

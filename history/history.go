@@ -11,11 +11,11 @@ import (
 	"time"
 )
 
-// History is what clients did and saw. The order of Ops means nothing to the
-// rules; reports number them from 1.
+// A History is a record of client operations and their results. The order of Ops does not affect
+// the check. Reports number the operations from 1.
 type History struct{ Ops []Op }
 
-// ErrMalformed is what Read returns for what is no history. A repeat cannot help.
+// ErrMalformed is returned by [Read] if its input is not a valid history. Retrying does not help.
 var ErrMalformed = errors.New("history: malformed")
 
 // header is the first line of a history. A change that older readers would
@@ -41,8 +41,8 @@ func (h *History) version() int {
 	return firstVersion
 }
 
-// WriteTo writes the history as lines of JSON: a header, then one operation each,
-// so that operation n stands in line n+1. All times are nanoseconds.
+// WriteTo writes the history as JSON lines: a header, followed by one operation per line, so that
+// operation n is on line n+1. Times are in nanoseconds.
 func (h *History) WriteTo(w io.Writer) (int64, error) {
 	counter := &countingWriter{w: w}
 	buffered := bufio.NewWriter(counter)
@@ -71,8 +71,8 @@ func (c *countingWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Read reads what WriteTo wrote. What is none of that is ErrMalformed, with the
-// line; an error of r is returned as it is.
+// Read parses a history in the format of [History.WriteTo]. For invalid input, the error wraps
+// [ErrMalformed] and includes the line number. Errors from r are returned unchanged.
 func Read(r io.Reader) (*History, error) {
 	lines := bufio.NewReader(r)
 	h := &History{}

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Check holds a history against the rules, in O(n log n) of its operations and
-// what they show.
+// Check verifies the history against all [Rules]. It takes O(n log n) time in the number of
+// operations and the locks that they returned.
 //
-// Everything that ends a hold must be in the history: where a release is missing,
-// the next grant looks like a second one beside the first.
+// The history must include every call that ends a grant. If a release is missing, the next grant
+// appears to violate mutual exclusion.
 func (h *History) Check(bounds Bounds) *Report {
 	x := newIndex(h.Ops, bounds.withDefaults())
 	for _, lock := range x.locks {
@@ -354,10 +354,10 @@ func (g *grant) mayLast(x *index) time.Duration {
 	return min(end, g.released)
 }
 
-// Guarantees tells for each operation until when it lets a grant stand for
-// certain, as the rules count it: what its answer promised, less what clocks may
-// disagree about, and not beyond the call of what may have ended the grant. It is
-// zero for what neither grants nor prolongs. O(n log n).
+// Guarantees returns, for each operation, the time until which Check considers its grant
+// guaranteed. That is the expiry in the response minus an allowance for clock drift, but no later
+// than the start of any call that may have ended the grant. It is zero for operations that neither
+// acquire nor renew a lock. It takes O(n log n) time.
 func (h *History) Guarantees() []time.Duration {
 	ends := make([]time.Duration, len(h.Ops))
 	x := newIndex(h.Ops, Bounds{}.withDefaults())

@@ -2,11 +2,11 @@ package history
 
 import "time"
 
-// Call is what an operation asks for.
+// Call is the kind of an operation.
 type Call string
 
-// The calls that a history has. The first six are those of package client; a
-// write is one to the resource that a lock protects.
+// The kinds of operations. Write is a write to the resource that a lock protects. The others
+// correspond to the calls of package client.
 const (
 	Acquire Call = "acquire"
 	Release Call = "release"
@@ -17,68 +17,69 @@ const (
 	Write   Call = "write"
 )
 
-// Outcome is what the caller knows of an operation.
+// Outcome is the result of an operation, as seen by its caller.
 type Outcome string
 
-// The outcomes. An operation whose outcome is unknown, or that is still open,
-// may have had its effect at any time since it began, or have it yet.
+// The possible outcomes. An Unknown or Open operation may take effect at any time after it began,
+// or never.
 const (
 	OK      Outcome = "ok"
-	Refused Outcome = "refused" // by the lock table, with a code; it had no effect
-	Failed  Outcome = "failed"  // it had no effect, and says nothing about the lock
+	Refused Outcome = "refused" // rejected by the lock table with an error code; no effect
+	Failed  Outcome = "failed"  // no effect, and no information about the lock
 	Unknown Outcome = "unknown"
-	Open    Outcome = "open" // not answered when the history ends
+	Open    Outcome = "open" // still in progress at the end of the history
 )
 
-// Op is one operation as its caller saw it. Instants are counted from the start
-// of the recording, on one clock for all clients.
+// An Op is one operation, as seen by its caller. Times are relative to the start of the recording,
+// and all clients use the same clock.
 type Op struct {
 	Call    Call          `json:"call"`
-	Client  string        `json:"client,omitempty"` // which client made it, for people
+	Client  string        `json:"client,omitempty"` // the client's name in reports
 	From    time.Duration `json:"from"`             // when it was called
-	To      time.Duration `json:"to,omitempty"`     // when it was answered; nothing while it is open
+	To      time.Duration `json:"to,omitempty"`     // when it returned; zero if it is Open
 	Outcome Outcome       `json:"outcome"`
-	Code    string        `json:"code,omitempty"` // of a refusal, as package pb names it
+	Code    string        `json:"code,omitempty"` // the name of the pb.ErrorCode, if Refused
 
 	Lock      string        `json:"lock,omitempty"`
 	ClientID  string        `json:"client_id,omitempty"`
 	RequestID string        `json:"request_id,omitempty"`
 	TTL       time.Duration `json:"ttl,omitempty"`
 	Wait      bool          `json:"wait,omitempty"`
-	Timeout   time.Duration `json:"timeout,omitempty"` // of the wait
+	Timeout   time.Duration `json:"timeout,omitempty"` // the wait timeout
 	Priority  int32         `json:"priority,omitempty"`
-	// Weight and Limit are those of an Acquire that asks for a share. Both are
-	// zero if it asks for the lock alone.
+	// Weight and Limit are the parameters of a shared Acquire. Both are zero for an exclusive one.
 	Weight int32 `json:"weight,omitempty"`
 	Limit  int32 `json:"limit,omitempty"`
 
-	// Token is the one that was granted, or the one that the caller named.
+	// Token is the fencing token that was granted, or that the caller passed.
 	Token int64 `json:"token,omitempty"`
-	// Floor is the smallest valid token that came with Token. Zero means Token itself.
+	// Floor is the lowest valid token that was reported with Token. Zero means that it equals
+	// Token.
 	Floor int64 `json:"floor,omitempty"`
-	// Expires is the end that the answer promised; zero says that it did not.
+	// Expires is the expiry time in the response, or zero if there was none.
 	Expires time.Duration `json:"expires,omitempty"`
-	// Promoted says of a release that the next of the queue was granted the lock.
+	// Promoted reports whether a release granted the lock to the next waiter.
 	Promoted bool `json:"promoted,omitempty"`
-	// Seen are the locks that the answer tells of: a look's result, or the holder
-	// that a refusal names.
+	// Seen lists the locks in the response: the result of a Look, or the holder named in a
+	// rejection.
 	Seen []Sight `json:"seen,omitempty"`
 }
 
-// Sight is a lock as an answer shows it.
+// A Sight is the state of a lock as reported in a response.
 type Sight struct {
 	Lock string `json:"lock"`
-	// Owner is the ClientID of the holder; empty when it is free, or not told.
+	// Owner is the holder's ClientID. It is empty if the lock is free or the holder was not
+	// reported.
 	Owner string `json:"owner,omitempty"`
 	Held  bool   `json:"held,omitempty"`
-	// Token is that of the present grant, or of the last one. Of several grants it
-	// is the smallest, unless the look named another.
+	// Token is the fencing token of the current grant, or of the last one if the lock is free. With
+	// several holders it is the lowest, unless the request specified another.
 	Token int64 `json:"token,omitempty"`
 	// Waiters is the length of the queue.
 	Waiters int32 `json:"waiters,omitempty"`
-	// Queue is the queue in its order, if it was asked for.
+	// Queue lists the waiters in order, if they were requested.
 	Queue []Place `json:"queue,omitempty"`
-	// Holders are the shares of the lock by token, if they were asked for.
+	// Holders lists the lock's shares in token order, if they were requested.
 	Holders []Holder `json:"holders,omitempty"`
 }
 
@@ -90,7 +91,7 @@ type Holder struct {
 	Limit  int32  `json:"limit"`
 }
 
-// Place is one place in a queue.
+// A Place is one waiter in a lock's queue.
 type Place struct {
 	ClientID string `json:"client_id"`
 }

@@ -10,9 +10,8 @@ import (
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
-// Recorder keeps what clients do. Its methods may be called concurrently. It
-// keeps every operation in memory, some 300 bytes each and what listings show,
-// until it is let go of.
+// A Recorder records the operations of clients. It keeps all of them in memory, at about 300 bytes
+// each plus the results of listings. It is safe for concurrent use.
 type Recorder struct {
 	start time.Time
 
@@ -23,26 +22,24 @@ type Recorder struct {
 	}
 }
 
-// New returns a recorder whose time begins now.
+// New returns an empty Recorder that measures times from now.
 func New() *Recorder { return &Recorder{start: time.Now()} }
 
-// Client returns a client that does what c does and has it recorded. name says in
-// reports which client it was. Whoever holds locks through it counts by c's
-// clock; results, errors and contexts pass through unchanged. What goes to c
-// directly is not recorded, and a release that is missing makes a correct
-// history look wrong.
+// Client returns a wrapper of c that records its calls. name identifies the client in reports.
+// Results, errors and contexts pass through unchanged, and leases use the clock of c. Calls made
+// directly on c are not recorded, and a missing release makes a correct history fail the check.
 func (r *Recorder) Client(c client.Client, name string) client.Client {
 	return &recorded{Client: c, recorder: r, name: name, clock: clientenv.Clock(c)}
 }
 
-// Write records a write to the resource that a lock protects, under the token
-// that goes with it: do makes it, and returns nil when the resource has accepted
-// it. Its error is returned; such a write counts as refused.
+// Write calls do, and records it as a write with the given token to the resource that the lock
+// protects. do must return nil if the resource accepted the write. Otherwise Write records the
+// write as Refused, and returns the error.
 func (r *Recorder) Write(lockID string, token int64, do func() error) error {
 	return r.WriteShared(lockID, token, token, do)
 }
 
-// WriteShared is Write for the holder of a share, who sends its floor with the token.
+// WriteShared is like Write, for the holder of a share, which sends its floor along with its token.
 func (r *Recorder) WriteShared(lockID string, token, floor int64, do func() error) error {
 	op := Op{Call: Write, Lock: lockID, Token: token}
 	op.setFloor(floor)
@@ -87,12 +84,12 @@ func (r *Recorder) now() time.Duration {
 
 func bounded(d time.Duration) time.Duration { return min(max(d, -longest), longest) }
 
-// History returns what was recorded so far. What is under way is Open in it.
+// History returns the operations recorded so far. Those still in progress have the outcome [Open].
 func (r *Recorder) History() *History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return &History{Ops: slices.Clone(r.mu.ops)}
 }
 
-// WriteTo writes what was recorded so far, as History.WriteTo does.
+// WriteTo writes the operations recorded so far, like [History.WriteTo].
 func (r *Recorder) WriteTo(w io.Writer) (int64, error) { return r.History().WriteTo(w) }

@@ -7,57 +7,56 @@ import (
 	"time"
 )
 
-// Rule is what a correct history keeps to.
+// A Rule is a property that every correct history satisfies.
 type Rule string
 
-// The rules. Each has a file or a section of its own, which says exactly when it
-// is broken.
+// The rules that [History.Check] verifies. The source of each check documents its exact conditions.
 const (
-	MutualExclusion Rule = "mutual exclusion"         // nobody is granted a lock within another's guaranteed time, unless their shares fit
-	OneToken        Rule = "one token per request id" // a RequestID wins one grant
+	MutualExclusion Rule = "mutual exclusion"         // grants of a lock do not overlap, except for shares within their limit
+	OneToken        Rule = "one token per request id" // a RequestID receives at most one grant
 	UniqueTokens    Rule = "unique tokens"            // a token belongs to one grant
-	GrowingTokens   Rule = "growing tokens"           // a later grant has the greater token
-	NotUnasked      Rule = "no grant unasked"         // a grant is not seen before somebody has asked for it
-	NotEarly        Rule = "no hold lost early"       // what was guaranteed is not taken away
-	NoStaleToken    Rule = "no stale token accepted"  // what is over cannot be renewed, and does not write
-	NoStaleRead     Rule = "no stale read"            // an answer shows the state of a moment within the call
-	Expiry          Rule = "expiry within its bound"  // what has passed is over
-	QueueOrder      Rule = "queue order"              // by priority, then in order of arrival
+	GrowingTokens   Rule = "growing tokens"           // a later grant has a higher token
+	NotUnasked      Rule = "no grant unasked"         // no grant is observed before it was requested
+	NotEarly        Rule = "no hold lost early"       // a grant lasts as long as it was guaranteed
+	NoStaleToken    Rule = "no stale token accepted"  // the token of an ended grant cannot renew or write
+	NoStaleRead     Rule = "no stale read"            // a response reflects the state at some point during the call
+	Expiry          Rule = "expiry within its bound"  // a grant expires soon after its TTL
+	QueueOrder      Rule = "queue order"              // waiters are served by priority, then in order of arrival
 	WaitersServed   Rule = "waiters served"           // a lock that is free has no waiters
 )
 
-// Rules lists all of them.
+// Rules returns all rules.
 func Rules() []Rule {
 	return []Rule{MutualExclusion, OneToken, UniqueTokens, GrowingTokens, NotUnasked, NotEarly, NoStaleToken, NoStaleRead, Expiry, QueueOrder, WaitersServed}
 }
 
-// Violation is a rule that two operations break together.
+// A Violation is a pair of operations that together break a rule.
 type Violation struct {
 	Rule Rule
 	// First and Second are indices into History.Ops.
 	First, Second int
-	// Text says it in words.
+	// Text is a human-readable explanation.
 	Text string
 }
 
-// Report is what the rules say about a history.
+// A Report is the result of [History.Check].
 type Report struct {
-	// Violations are at most 20 for each rule, by rule and in the order in which
-	// they were found.
+	// Violations lists up to 20 violations per rule, grouped by rule, in the order in which they
+	// were found.
 	Violations []Violation
-	// Broken is how often each rule was broken.
+	// Broken is the total number of violations of each rule.
 	Broken map[Rule]int
-	// Compared is how often each rule had two operations to compare: where that
-	// is zero, its silence says nothing.
+	// Compared is the number of comparisons that each rule made. Zero means that the history did
+	// not exercise the rule.
 	Compared map[Rule]int
 }
 
-// Thin reports whether the history is too thin to tell: nothing is wrong with it,
-// but no lock was granted a second time, so that it could have been wrong about
-// exclusion.
+// Thin reports whether the check is inconclusive: it found no violation, but no lock was granted
+// twice, so mutual exclusion was never tested.
 func (r *Report) Thin() bool { return len(r.Violations) == 0 && r.Compared[MutualExclusion] == 0 }
 
-// Err is nil when nothing is wrong, thin or not, and names all that is otherwise.
+// Err returns an error that describes the violations. It returns nil if there are none, even if the
+// report is [Report.Thin].
 func (r *Report) Err() error {
 	if len(r.Violations) == 0 {
 		return nil

@@ -1,7 +1,6 @@
 package metrics
 
-// Client is what a client over the network measures, in addition to the counts of
-// client.Metrics.
+// Client holds the metrics of a remote client that client.Metrics does not provide.
 type Client struct {
 	// LocksLost counts the holds that ended with client.ErrLockLost.
 	LocksLost uint64
@@ -11,16 +10,16 @@ type Client struct {
 	AcquiresShed uint64
 }
 
-// ClientSource is implemented by what GetMetrics returns for a client of client.Dial.
+// ClientSource is implemented by the result of GetMetrics on a client from client.Dial.
 type ClientSource interface {
-	// Measured returns the values of this moment.
+	// Measured returns the current metrics.
 	Measured() Client
 }
 
-// LossCounter is a client that counts lost locks. Do, Hold and lock handles tell
-// their client if it has this method. A wrapper of a client should pass the call on.
+// LossCounter is implemented by clients that count lost locks. client.Do, client.Hold and lock
+// handles call it when they lose a lock. A client wrapper should forward the call.
 type LossCounter interface {
-	// CountLostLock counts one lost lock. It must not block, and must not call
-	// the holder back.
+	// CountLostLock counts one lost lock. It must not block, and must not call any method of the
+	// holder.
 	CountLostLock()
 }

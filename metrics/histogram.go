@@ -20,8 +20,8 @@ var bounds = [...]time.Duration{
 type Histogram struct {
 	// Count is the number of observed durations.
 	Count uint64
-	// Seconds is their sum. A time.Duration would overflow: a million locks are
-	// held for 292 years in less than three hours.
+	// Seconds is the sum of the durations. It is not a time.Duration, because a million held locks
+	// would overflow that in less than three hours.
 	Seconds float64
 
 	buckets [len(bounds)]uint64
@@ -39,8 +39,7 @@ func (h *Histogram) Observe(d time.Duration) {
 	}
 }
 
-// Buckets yields each upper bound, in rising order, and how many durations were
-// at most that long.
+// Buckets yields the upper bound and cumulative count of each bucket, in ascending order.
 func (h *Histogram) Buckets() iter.Seq2[time.Duration, uint64] {
 	return func(yield func(time.Duration, uint64) bool) {
 		var sum uint64

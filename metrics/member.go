@@ -2,19 +2,20 @@ package metrics
 
 import "time"
 
-// Member is what one member has measured.
+// Member holds the metrics of one member.
 type Member struct {
-	// Client is set for an instance that is no member. It measures nothing.
+	// Client is true for a non-member of a cluster with fixed members. Such an instance collects no
+	// metrics.
 	Client bool
 	// Version is the version of raftlock in this program.
 	Version string
 	// Ready reports whether the member can serve calls now.
 	Ready bool
-	// Running is false before the cluster's first start, after the member's end, and
-	// when the member did not answer in time. Then Raft, Locks and Peers are empty.
+	// Running is false before the cluster is bootstrapped, after the member has stopped, and if the
+	// member did not respond in time. Raft, Locks and Peers are then empty.
 	Running bool
-	// SchedulingDelay is how long the member waits for a processor: the median of the last
-	// seconds. Only members of package embed fill it.
+	// SchedulingDelay is the median time that the member waited for a CPU over the last few
+	// seconds. Only package embed sets it.
 	SchedulingDelay time.Duration
 
 	Raft      Raft
@@ -24,26 +25,26 @@ type Member struct {
 
 	// Peers are the other members, by name.
 	Peers map[string]Peer
-	// PeerRefusals counts the connections of other members that this member refused,
-	// by reason.
+	// PeerRefusals counts the peer connections that this member rejected, by reason.
 	PeerRefusals map[string]uint64
-	// Readmissions counts the members that this one, as the leader, let come back with an empty disk.
+	// Readmissions counts the members that this member, as the leader, readmitted with an empty
+	// disk.
 	Readmissions uint64
 	// LocksLost counts the holds of clients in this process that ended with
 	// client.ErrLockLost.
 	LocksLost uint64
 
-	// TLS has an entry for each side that uses TLS: "peer" and "client". Only
-	// members of package embed fill it, and RPCs.
+	// TLS has an entry for each side that uses TLS: "peer" and "client". Only package embed sets
+	// TLS and RPCs.
 	TLS map[string]TLS
-	// RPCs has the gRPC methods that clients over the network can call.
+	// RPCs has an entry for each gRPC method that remote clients can call.
 	RPCs []RPC
 
 	// Instance is filled only with embed.Config.Join.
 	Instance Instance
 
-	// CallerCertificates says when the certificates of recent callers expire, by their names.
-	// Only members of package embed fill it.
+	// CallerCertificates maps the names of recent callers to the expiry times of their
+	// certificates. Only package embed sets it.
 	CallerCertificates map[string]time.Time
 
 	// AcquiresShed counts the acquires that ended in this process with client.ErrOverloaded,
@@ -51,21 +52,23 @@ type Member struct {
 	AcquiresShed uint64
 }
 
-// Instance describes an instance of a cluster that chooses its voters.
+// Instance holds the metrics that are specific to embed.Config.Join.
 type Instance struct {
-	// Role is "client", "learner" or "voter".
+	// Role is "voter", "learner", or "client" for a non-member.
 	Role string
-	// Waiting is why a change of the voters is pending, or "". Only the leader knows it.
+	// Waiting is the reason for a pending membership change, or "". It is set only on the leader.
 	Waiting string
-	// Changes counts those that this instance has made as the leader.
+	// Changes counts the membership changes that this instance has made as the leader.
 	Changes map[Change]uint64
-	// FailureTolerance is how many more voters may fail. It is 0 without a leader.
+	// FailureTolerance is how many more voters can fail without losing the quorum. It is 0 without
+	// a leader.
 	FailureTolerance int
-	// TwoClusters says that the addresses behind Join lead to two clusters.
+	// TwoClusters reports a split brain: the addresses in Join belong to two different clusters.
 	TwoClusters bool
 }
 
-// Change is a kind of change of the voters, such as "remove" because of "dead".
+// Change identifies a kind of membership change, such as the action "remove" with the reason
+// "dead".
 type Change struct {
 	Action, Reason string
 }
@@ -74,7 +77,8 @@ type Change struct {
 type Raft struct {
 	HasLeader, IsLeader             bool
 	Term, CommitIndex, AppliedIndex uint64
-	// Voters and Learners are both 0 until a new member has heard who votes.
+	// Voters and Learners are the number of members in each role. Both are 0 until a new member has
+	// received the membership.
 	Voters, Learners int
 	// Pending is the number of calls that wait for a commit or for a leader.
 	Pending int
@@ -89,7 +93,7 @@ type Peer struct {
 	// Active reports whether the peer is connected. Between the leader and a
 	// follower, a message must also have come within the election timeout.
 	Active bool
-	// Lag is the number of log entries that the peer lacks. Only the leader knows it.
+	// Lag is the number of log entries by which the peer is behind. It is set only on the leader.
 	Lag uint64
 }
 
@@ -100,19 +104,21 @@ type Locks struct {
 	// OldestWait is how long the oldest waiter has been waiting.
 	OldestWait time.Duration
 
-	// Grants of a free lock, and grants to a waiter.
+	// GrantedAtOnce and GrantedAfterWait count the grants without and with a wait in the queue.
 	GrantedAtOnce, GrantedAfterWait uint64
-	// Grants that ended: by Release, by their TTL, or because the caller cancelled
-	// its Acquire.
+	// Released, Expired and Withdrawn count the grants by how they ended. A grant is withdrawn if
+	// its caller cancelled the Acquire.
 	Released, Expired, Withdrawn uint64
-	// Waits that ended without a grant, or were not allowed to begin.
+	// WaitsTimedOut counts the waits that timed out, and WaitsRefused those that were rejected
+	// because of a limit.
 	WaitsTimedOut, WaitsRefused uint64
-	// Waits has the time in the queue for each grant. It is zero for a free lock.
+	// Waits records how long each grant waited in the queue. An immediate grant counts as zero.
 	Waits Histogram
-	// Holds has the time from each grant to its end.
+	// Holds records how long each grant was held.
 	Holds Histogram
 
-	// Deadlocks is how many cycles of holders have waited for each other for 5 s or more. Only the leader knows it.
+	// Deadlocks is the number of cycles of holders that have waited for each other for at least
+	// 5 s. It is set only on the leader.
 	Deadlocks int
 }
 
@@ -120,9 +126,9 @@ type Locks struct {
 type Disk struct {
 	// Hung reports whether a write has been running for two election timeouts.
 	Hung bool
-	// Bytes is the size of the log's files. Only members of package embed fill it.
+	// Bytes is the total size of the log files. Only package embed sets it.
 	Bytes int64
-	// Free is how many bytes the disk has left; -1 if that is unknown. It is filled only if Bytes is.
+	// Free is the free disk space in bytes, or -1 if it is unknown. It is set only if Bytes is.
 	Free int64
 	// Syncs has the duration of each write with its fsync.
 	Syncs Histogram
@@ -134,7 +140,7 @@ type Snapshots struct{ Taken, Sent, Received Results }
 // Results counts attempts by how they ended.
 type Results struct{ OK, Failed uint64 }
 
-// TLS describes one side of a member: peers or clients.
+// TLS holds the TLS metrics of a member's peer port or client port.
 type TLS struct {
 	// CertificateEnd is when the member's own certificate expires. Zero if unknown.
 	CertificateEnd time.Time

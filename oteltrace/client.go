@@ -31,8 +31,8 @@ const (
 	endKey    = attribute.Key("raftlock.end")
 )
 
-// Wrap returns a client that does what c does, and makes spans for waiting and
-// holding. Its Close closes c, and ends the spans of the locks that are still held.
+// Wrap returns a wrapper of c that creates spans for waiting for and holding locks. Closing it
+// closes c, and ends the spans of any locks that are still held.
 func Wrap(c client.Client, provider trace.TracerProvider) client.Client {
 	t := &traced{Client: c, tracer: provider.Tracer(scope), clock: clientenv.Clock(c)}
 	t.mu.holds = map[int64]*hold{}

@@ -116,17 +116,17 @@ func (*GetHistoryRequest) Descriptor() ([]byte, []int) {
 
 type History struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The time from which `contended` counts; at most an hour ago.
+	// The start of the period that `contended` covers; at most an hour ago.
 	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
 	// The time of this answer.
 	Until *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
-	// The locks with the longest total wait, that one first.
+	// The locks with the longest total wait, in descending order.
 	Contended []*Contention `protobuf:"bytes,3,rep,name=contended,proto3" json:"contended,omitempty"`
 	// The latest events of each kind, the newest first.
 	Events []*Event `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
 	// The deadlocks that exist now.
 	Deadlocks []*Deadlock `protobuf:"bytes,5,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`
-	// What is missing from this answer, and why; for people.
+	// Human-readable notes on what is missing from this response, and why.
 	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -204,7 +204,7 @@ func (x *History) GetNotes() []string {
 	return nil
 }
 
-// Contention sums up the waits for one lock that have ended. Standbys do not count.
+// Contention summarizes the completed waits for one lock, excluding standbys.
 type Contention struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	LockId string                 `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
@@ -325,7 +325,7 @@ type Event struct {
 	LockId string `protobuf:"bytes,3,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	Holder string `protobuf:"bytes,4,opt,name=holder,proto3" json:"holder,omitempty"`
 	Token  int64  `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`
-	// Why it happened; for people.
+	// A human-readable explanation.
 	Reason        string    `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Deadlock      *Deadlock `protobuf:"bytes,7,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -415,7 +415,8 @@ func (x *Event) GetDeadlock() *Deadlock {
 type Deadlock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Links []*Deadlock_Link       `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
-	// Some links are left out: they are too many, or the caller may not look at them.
+	// Whether links were omitted, because there are too many or the caller may not read
+	// them.
 	Partial       bool `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -553,8 +554,8 @@ func (*ReportResponse) Descriptor() ([]byte, []int) {
 	return file_pb_diagnostics_proto_rawDescGZIP(), []int{6}
 }
 
-// NestedWait is an Acquire that waits inside another hold. The cluster forgets it after 3 s,
-// so report it every second.
+// NestedWait is an Acquire that waits while its caller holds another lock. The cluster
+// forgets it after 3 s, so report it every second.
 type NestedWait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in the AcquireRequest.
@@ -647,9 +648,9 @@ type Loss struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Holder string                 `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	Token  int64                  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	// The holder's process was paused for at least so long.
+	// The holder's process was paused for at least this long.
 	Paused *durationpb.Duration `protobuf:"bytes,3,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The holder's process was busy: its goroutines waited up to so long for a processor.
+	// The holder's process was busy: its goroutines waited up to this long for a processor.
 	SchedulingDelay *durationpb.Duration `protobuf:"bytes,4,opt,name=scheduling_delay,json=schedulingDelay,proto3" json:"scheduling_delay,omitempty"`
 	// The holder was running, and did not try to renew.
 	// If none of these three reasons is set, the holder could not reach the cluster.

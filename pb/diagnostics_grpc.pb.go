@@ -29,9 +29,9 @@ const (
 //
 // Diagnostics explains slow locks, lost locks and deadlocks. No grant depends on it.
 type DiagnosticsClient interface {
-	// GetHistory returns what the leader remembers of the locks that the caller may look at.
+	// GetHistory returns the leader's recent history of the locks that the caller may read.
 	GetHistory(ctx context.Context, in *GetHistoryRequest, opts ...grpc.CallOption) (*History, error)
-	// Report tells the cluster what only a client can know.
+	// Report submits nested waits and the causes of lost locks, which only clients know.
 	Report(ctx context.Context, in *ReportRequest, opts ...grpc.CallOption) (*ReportResponse, error)
 }
 
@@ -69,9 +69,9 @@ func (c *diagnosticsClient) Report(ctx context.Context, in *ReportRequest, opts 
 //
 // Diagnostics explains slow locks, lost locks and deadlocks. No grant depends on it.
 type DiagnosticsServer interface {
-	// GetHistory returns what the leader remembers of the locks that the caller may look at.
+	// GetHistory returns the leader's recent history of the locks that the caller may read.
 	GetHistory(context.Context, *GetHistoryRequest) (*History, error)
-	// Report tells the cluster what only a client can know.
+	// Report submits nested waits and the causes of lost locks, which only clients know.
 	Report(context.Context, *ReportRequest) (*ReportResponse, error)
 	mustEmbedUnimplementedDiagnosticsServer()
 }

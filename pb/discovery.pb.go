@@ -68,12 +68,13 @@ func (x *WatchVotersRequest) GetFingerprint() uint64 {
 
 type WatchVotersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where the voters, and the instances that are about to vote, serve clients: host:port.
-	// It is empty if the instance hears no leader. Keep the earlier addresses then.
+	// The client addresses, as host:port, of the voters and of instances that are about to
+	// become voters. If the instance cannot reach a leader, it is empty; keep using the
+	// previous addresses.
 	Addresses []string `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	// A hash of the addresses.
 	Fingerprint uint64 `protobuf:"varint,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// The instance is closing: ask another one next.
+	// Whether the instance is shutting down. If so, send the next request to another one.
 	Closing       bool `protobuf:"varint,3,opt,name=closing,proto3" json:"closing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

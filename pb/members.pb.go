@@ -21,18 +21,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Member is one place in the cluster.
+// Member describes one member of the cluster.
 type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its name, unique in the cluster.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Where its peers reach it, host:port.
 	PeerAddress string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	// Where it serves clients; empty when it serves none, or is not known.
+	// Its client address; empty if it serves no clients, or if the address is unknown.
 	ClientAddress string `protobuf:"bytes,3,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
-	// Whether it leads.
+	// Whether it is the leader.
 	IsLeader bool `protobuf:"varint,4,opt,name=is_leader,json=isLeader,proto3" json:"is_leader,omitempty"`
-	// Whether it takes part in votes; one that was just added first catches up.
+	// Whether it is a voter. A new member is a learner until it has caught up.
 	IsVoter       bool `protobuf:"varint,5,opt,name=is_voter,json=isVoter,proto3" json:"is_voter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -186,10 +186,10 @@ func (x *ListMembersResponse) GetMembers() []*Member {
 	return nil
 }
 
-// AddMemberRequest makes a place for a new member.
+// AddMemberRequest adds a member.
 type AddMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its name, which no member has. The name of a removed member may be used again.
+	// The new member's name, which must be unique. A removed member's name may be reused.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Where its peers will reach it, host:port.
 	PeerAddress   string `protobuf:"bytes,2,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
@@ -361,7 +361,7 @@ func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
 	return file_pb_members_proto_rawDescGZIP(), []int{6}
 }
 
-// ReplaceMemberRequest lets a member come back with an empty disk.
+// ReplaceMemberRequest lets a member rejoin with an empty disk.
 type ReplaceMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The member.
@@ -447,7 +447,7 @@ func (*ReplaceMemberResponse) Descriptor() ([]byte, []int) {
 // TransferLeadershipRequest hands the leadership over.
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The member that is to lead.
+	// The name of the new leader.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

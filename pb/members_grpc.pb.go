@@ -30,18 +30,18 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Members shows and changes who belongs to the cluster. It is for operators, and
-// members serve it only if they are told to. Any member takes any call. A change
-// is one at a time, and is answered when a majority has it on disk; one that is
-// made again after an unknown outcome finds what the first one did.
+// Members lets operators list and change the cluster's members. It is served only if
+// enabled. Any member accepts any call. Changes are applied one at a time, and are
+// acknowledged once a quorum has stored them. After an unknown outcome, repeat the call
+// to find out whether the change was applied.
 type MembersClient interface {
-	// List tells who belongs to the cluster. The read is linearizable.
+	// List returns the cluster's members. The read is linearizable.
 	List(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
-	// Add makes a place for a new member, which may be started then.
+	// Add adds a member. Start the new member afterwards.
 	Add(ctx context.Context, in *AddMemberRequest, opts ...grpc.CallOption) (*AddMemberResponse, error)
-	// Remove takes a member out of the cluster for good.
+	// Remove permanently removes a member.
 	Remove(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
-	// Replace lets a member that has lost its disk come back with an empty one.
+	// Replace lets a member that has lost its disk rejoin with an empty one.
 	Replace(ctx context.Context, in *ReplaceMemberRequest, opts ...grpc.CallOption) (*ReplaceMemberResponse, error)
 	// Transfer hands the leadership to a member.
 	Transfer(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
@@ -109,18 +109,18 @@ func (c *membersClient) Transfer(ctx context.Context, in *TransferLeadershipRequ
 // All implementations must embed UnimplementedMembersServer
 // for forward compatibility.
 //
-// Members shows and changes who belongs to the cluster. It is for operators, and
-// members serve it only if they are told to. Any member takes any call. A change
-// is one at a time, and is answered when a majority has it on disk; one that is
-// made again after an unknown outcome finds what the first one did.
+// Members lets operators list and change the cluster's members. It is served only if
+// enabled. Any member accepts any call. Changes are applied one at a time, and are
+// acknowledged once a quorum has stored them. After an unknown outcome, repeat the call
+// to find out whether the change was applied.
 type MembersServer interface {
-	// List tells who belongs to the cluster. The read is linearizable.
+	// List returns the cluster's members. The read is linearizable.
 	List(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
-	// Add makes a place for a new member, which may be started then.
+	// Add adds a member. Start the new member afterwards.
 	Add(context.Context, *AddMemberRequest) (*AddMemberResponse, error)
-	// Remove takes a member out of the cluster for good.
+	// Remove permanently removes a member.
 	Remove(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
-	// Replace lets a member that has lost its disk come back with an empty one.
+	// Replace lets a member that has lost its disk rejoin with an empty one.
 	Replace(context.Context, *ReplaceMemberRequest) (*ReplaceMemberResponse, error)
 	// Transfer hands the leadership to a member.
 	Transfer(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)

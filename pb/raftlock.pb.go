@@ -29,41 +29,41 @@ type ErrorCode int32
 const (
 	// No code was set.
 	ErrorCode_ERROR_CODE_UNSPECIFIED ErrorCode = 0
-	// Nothing is wrong.
+	// The call succeeded.
 	ErrorCode_OK ErrorCode = 1
 	// Another requester holds the lock, and the call did not ask to wait.
 	ErrorCode_LOCK_HELD ErrorCode = 101
-	// The lock is known and free.
+	// The lock exists, but is not held.
 	ErrorCode_LOCK_NOT_HELD ErrorCode = 102
 	// Another client holds the lock.
 	ErrorCode_NOT_LOCK_OWNER ErrorCode = 103
-	// The client is right, but the version is not that of the present grant.
+	// The client holds the lock, but with a different fencing token.
 	ErrorCode_VERSION_MISMATCH ErrorCode = 104
-	// The cluster knows no lock of this id.
+	// No lock with this ID exists.
 	ErrorCode_LOCK_NOT_FOUND ErrorCode = 105
-	// The time-to-live is out of bounds.
+	// The TTL is out of range.
 	ErrorCode_INVALID_TTL ErrorCode = 106
-	// The queue of the lock takes no more waiters.
+	// The lock's queue is full.
 	ErrorCode_WAIT_QUEUE_FULL ErrorCode = 107
 	// The requester is not in the queue, or its call was withdrawn.
 	ErrorCode_NOT_WAITING ErrorCode = 108
-	// This member does not lead and cannot pass the call on.
+	// This member is not the leader, and cannot forward the call.
 	ErrorCode_NOT_LEADER ErrorCode = 201
 	// No leader is known.
 	ErrorCode_NO_LEADER ErrorCode = 202
 	// The command could not be replicated.
 	ErrorCode_REPLICATION_FAILURE ErrorCode = 203
-	// A wait or a call ran out of time.
+	// A wait or a call timed out.
 	ErrorCode_TIMEOUT ErrorCode = 301
 	// The cluster is at a limit; nothing was changed.
 	ErrorCode_RATE_LIMITED ErrorCode = 302
 	// This member cannot serve now.
 	ErrorCode_UNAVAILABLE ErrorCode = 303
-	// A fault of the server.
+	// An internal server error occurred.
 	ErrorCode_INTERNAL_ERROR ErrorCode = 304
-	// A field of the request is out of bounds.
+	// A field of the request is invalid.
 	ErrorCode_INVALID_ARGUMENT ErrorCode = 305
-	// The caller may not do this.
+	// The caller lacks the required permission.
 	ErrorCode_PERMISSION_DENIED ErrorCode = 306
 )
 
@@ -140,11 +140,11 @@ func (ErrorCode) EnumDescriptor() ([]byte, []int) {
 	return file_pb_raftlock_proto_rawDescGZIP(), []int{0}
 }
 
-// ServingStatus is the verdict.
+// ServingStatus is the result of a health check.
 type HealthStatus_ServingStatus int32
 
 const (
-	// Nobody looked.
+	// The health has not been checked.
 	HealthStatus_UNKNOWN HealthStatus_ServingStatus = 0
 	// The member knows a leader and has caught up.
 	HealthStatus_SERVING HealthStatus_ServingStatus = 1
@@ -193,14 +193,14 @@ func (HealthStatus_ServingStatus) EnumDescriptor() ([]byte, []int) {
 	return file_pb_raftlock_proto_rawDescGZIP(), []int{33, 0}
 }
 
-// ErrorDetail explains a refusal.
+// ErrorDetail describes why a call was rejected or failed.
 type ErrorDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What went wrong, for programs.
+	// The machine-readable error code.
 	Code ErrorCode `protobuf:"varint,1,opt,name=code,proto3,enum=raftlock.ErrorCode" json:"code,omitempty"`
-	// What went wrong, for people.
+	// A human-readable description.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// Facts about it; which keys are there depends on the code.
+	// Additional information. The keys depend on the code.
 	Details       map[string]string `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -262,37 +262,37 @@ type AcquireRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock, 1 to 256 bytes of UTF-8.
 	LockId string `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
-	// The running process that asks, 1 to 256 bytes of UTF-8.
+	// The ID of the calling process, 1 to 256 bytes of UTF-8.
 	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// How long the grant lasts unless renewed; zero is the server's default.
 	Ttl *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Whether to join the queue when the lock is held.
 	Wait bool `protobuf:"varint,4,opt,name=wait,proto3" json:"wait,omitempty"`
-	// How long to stay in the queue; zero is the server's default. Means nothing
-	// when `wait` is false.
+	// How long to stay in the queue; zero is the server's default. Ignored if `wait` is
+	// false.
 	WaitTimeout *durationpb.Duration `protobuf:"bytes,5,opt,name=wait_timeout,json=waitTimeout,proto3" json:"wait_timeout,omitempty"`
 	// A higher priority is granted first; equal ones in order of arrival.
 	Priority int32 `protobuf:"varint,6,opt,name=priority,proto3" json:"priority,omitempty"`
-	// Kept with the grant and shown to whoever looks at the lock.
+	// Stored with the grant, and visible to anyone who can read the lock.
 	Metadata map[string]string `protobuf:"bytes,7,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Names one call over all its attempts. Together with `client_id` it is the
-	// requester that holds or waits.
+	// Identifies one call across all its retries. Together with `client_id`, it identifies
+	// the holder or waiter.
 	//
 	// WARNING: send a new random value for each call. If it is empty, all calls
 	// of one `client_id` are one holder, and all get the lock at the same time.
 	RequestId string `protobuf:"bytes,8,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Which attempt of the call this is, counted from 1; 0 is unknown.
 	Attempt int32 `protobuf:"varint,100,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// How much of the lock the grant takes; 0 means 1.
+	// The number of permits to acquire; 0 means 1.
 	Weight int32 `protobuf:"varint,101,opt,name=weight,proto3" json:"weight,omitempty"`
-	// How much of the lock may be held in total while this grant lasts; 0 means 1.
-	// If it is greater than `weight`, the grant is a share and needs a `request_id`.
+	// The maximum total weight of all holders while this grant lasts; 0 means 1. If it is
+	// greater than `weight`, the grant is a share and needs a `request_id`.
 	Limit int32 `protobuf:"varint,102,opt,name=limit,proto3" json:"limit,omitempty"`
-	// For the repeat of a call that waits for the server's default: how long it has
-	// waited. If this is set, the call waits for the rest of that default. Older
-	// servers ignore it, and use `wait_timeout`.
+	// On the retry of a call that uses the server's default wait timeout: how long the call
+	// has already waited. If set, the call waits for the rest of that timeout. Older servers
+	// ignore it, and use `wait_timeout`.
 	Waited *durationpb.Duration `protobuf:"bytes,103,opt,name=waited,proto3" json:"waited,omitempty"`
-	// A random number that tells this client from others that may send the same
+	// A random number that distinguishes this client from others that may send the same
 	// `request_id`; 0 is unknown. See CancelWaitRequest.
 	Asker         uint64 `protobuf:"varint,110,opt,name=asker,proto3" json:"asker,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -431,13 +431,14 @@ type AcquireResponse struct {
 	BackoffAdvice *BackoffAdvice `protobuf:"bytes,3,opt,name=backoff_advice,json=backoffAdvice,proto3" json:"backoff_advice,omitempty"`
 	// Why the lock was refused.
 	Error *ErrorDetail `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// The place in the queue, 0 being its front.
+	// The queue position; 0 is the front.
 	QueuePosition int32 `protobuf:"varint,5,opt,name=queue_position,json=queuePosition,proto3" json:"queue_position,omitempty"`
-	// A guess of the time until the grant.
+	// The estimated time until the grant.
 	EstimatedWaitDuration *durationpb.Duration `protobuf:"bytes,6,opt,name=estimated_wait_duration,json=estimatedWaitDuration,proto3" json:"estimated_wait_duration,omitempty"`
-	// For a grant to a request with `wait`: how long the member had the request before it
-	// read `lock.remaining`. Count the grant's end from when you sent the request, plus 98 % of
-	// this, because clocks differ. Older members do not set it.
+	// For a granted request with `wait`: how long the request had been at the member when
+	// `lock.remaining` was measured. To compute the expiry, add `lock.remaining` and 98 % of
+	// this value to the time at which you sent the request; the margin allows for clock
+	// drift. Older members do not set it.
 	Waited        *durationpb.Duration `protobuf:"bytes,100,opt,name=waited,proto3" json:"waited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -522,17 +523,17 @@ func (x *AcquireResponse) GetWaited() *durationpb.Duration {
 	return nil
 }
 
-// ReleaseRequest gives a lock back.
+// ReleaseRequest releases a lock.
 type ReleaseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock.
 	LockId string `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// The client that holds it.
 	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// The version of the grant.
+	// The grant's fencing token.
 	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Ends the grant of somebody else. `client_id` and `version` are those that
-	// GetLockInfo shows. It needs the permission "force", and is audited.
+	// Releases another client's grant. Take `client_id` and `version` from GetLockInfo. It
+	// requires the permission "force", and is audited.
 	Force bool `protobuf:"varint,100,opt,name=force,proto3" json:"force,omitempty"`
 	// Why it is forced, for the audit log.
 	Reason        string `protobuf:"bytes,101,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -610,7 +611,7 @@ type ReleaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether this call freed the lock.
 	Released bool `protobuf:"varint,1,opt,name=released,proto3" json:"released,omitempty"`
-	// Why it did not.
+	// The reason for a failure.
 	Error *ErrorDetail `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// Whether a waiter got the lock in the same step.
 	WaiterPromoted bool `protobuf:"varint,3,opt,name=waiter_promoted,json=waiterPromoted,proto3" json:"waiter_promoted,omitempty"`
@@ -669,16 +670,16 @@ func (x *ReleaseResponse) GetWaiterPromoted() bool {
 	return false
 }
 
-// RenewRequest prolongs a grant.
+// RenewRequest extends a grant.
 type RenewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock.
 	LockId string `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// The client that holds it.
 	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// The version of the grant.
+	// The grant's fencing token.
 	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// How long the grant lasts from now; an end that is later already stays.
+	// The new TTL, counted from now. If the current expiry is later, it is kept.
 	NewTtl        *durationpb.Duration `protobuf:"bytes,4,opt,name=new_ttl,json=newTtl,proto3" json:"new_ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -745,9 +746,9 @@ func (x *RenewRequest) GetNewTtl() *durationpb.Duration {
 // RenewResponse answers a RenewRequest.
 type RenewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the grant still stands and lasts at least as long as asked.
+	// Whether the grant is still valid, and lasts at least as long as requested.
 	Renewed bool `protobuf:"varint,1,opt,name=renewed,proto3" json:"renewed,omitempty"`
-	// The grant with its new end.
+	// The grant, with its new expiry.
 	Lock *Lock `protobuf:"bytes,2,opt,name=lock,proto3" json:"lock,omitempty"`
 	// Why it was not renewed.
 	Error         *ErrorDetail `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
@@ -873,9 +874,9 @@ func (x *GetLockInfoRequest) GetVersion() int64 {
 // GetLockInfoResponse answers a GetLockInfoRequest.
 type GetLockInfoResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The lock as it stood at some moment during the call.
+	// The state of the lock at some point during the call.
 	LockInfo *LockInfo `protobuf:"bytes,1,opt,name=lock_info,json=lockInfo,proto3" json:"lock_info,omitempty"`
-	// Why there is none.
+	// The reason for a failure.
 	Error         *ErrorDetail `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -928,17 +929,16 @@ func (x *GetLockInfoResponse) GetError() *ErrorDetail {
 // GetLocksRequest asks for one page of a list of locks.
 type GetLocksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which locks; none set selects all of them.
+	// Selects the locks to list. An empty filter matches all locks.
 	Filter *LockFilter `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
-	// The size of the page; zero is the server's largest.
+	// The page size; zero means the server's maximum.
 	Limit int32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
-	// How many matching locks to skip. Locks that come and go between two pages
-	// shift the rest: `start_after` does not suffer from that.
+	// The number of matching locks to skip. Offsets shift if locks are added or removed
+	// between pages; use `start_after` to avoid that.
 	Offset int32 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Whether each lock lists its queue.
 	IncludeWaiters bool `protobuf:"varint,4,opt,name=include_waiters,json=includeWaiters,proto3" json:"include_waiters,omitempty"`
-	// The page starts behind this lock id; usually the last one of the page
-	// before.
+	// The page starts after this lock ID, usually the last one of the previous page.
 	StartAfter string `protobuf:"bytes,100,opt,name=start_after,json=startAfter,proto3" json:"start_after,omitempty"`
 	// The `revision` of an earlier answer: list only the locks that were granted
 	// or freed since. The filter may have a `lock_id_pattern` only.
@@ -947,8 +947,8 @@ type GetLocksRequest struct {
 	// one hour, or one minute at an older server. Zero does not wait. With the
 	// filter `wanted`: how long to wait for a lock that matches.
 	Wait *durationpb.Duration `protobuf:"bytes,102,opt,name=wait,proto3" json:"wait,omitempty"`
-	// The caller does not need `total_matching_filter`, so the server may stop
-	// its search at the end of the page. It means nothing with `after`.
+	// The caller does not need `total_matching_filter`, so the server may stop its search at
+	// the end of the page. Ignored with `after`.
 	Uncounted     bool `protobuf:"varint,103,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1047,18 +1047,18 @@ type GetLocksResponse struct {
 	Locks []*LockInfo `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`
 	// How many locks the filter selects, on this page or not.
 	TotalMatchingFilter int32 `protobuf:"varint,2,opt,name=total_matching_filter,json=totalMatchingFilter,proto3" json:"total_matching_filter,omitempty"`
-	// Whether locks that match follow behind this page.
+	// Whether more matching locks follow this page.
 	HasMore bool `protobuf:"varint,3,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
-	// The state that this page shows. It grows with each grant and each end of a
-	// grant. Zero from a server that does not know `after`.
+	// The revision of the lock table that this page reflects. It increases whenever a grant
+	// begins or ends. It is zero if the server does not support `after`.
 	Revision int64 `protobuf:"varint,100,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The request's `after`, if these are the changes since then. Zero if these
-	// are all locks that match: a missing one is free.
+	// The request's `after`, if the response lists only the changes since then. Zero if it
+	// is a full listing, in which case any lock that is not listed is free.
 	Since int64 `protobuf:"varint,101,opt,name=since,proto3" json:"since,omitempty"`
 	// How long a call with `wait` was at the server before each `remaining` was
 	// measured. Add it to the time of sending, less 0.1 % for clock drift.
 	Waited *durationpb.Duration `protobuf:"bytes,102,opt,name=waited,proto3" json:"waited,omitempty"`
-	// Names the locks that the caller may see; zero for all. If it differs from
+	// Identifies the set of locks that the caller may see; zero for all. If it differs from
 	// the last answer's, the permissions have changed: list all locks again.
 	Scope int64 `protobuf:"varint,103,opt,name=scope,proto3" json:"scope,omitempty"`
 	// The server has applied the filter `wanted`, and its `wait`.
@@ -1240,9 +1240,9 @@ type EnqueueWaiterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the client is in the queue, or was granted the lock at once.
 	Enqueued bool `protobuf:"varint,1,opt,name=enqueued,proto3" json:"enqueued,omitempty"`
-	// The place in the queue at that moment, 0 being its front.
+	// The queue position; 0 is the front.
 	Position int32 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`
-	// A guess of the time until the grant.
+	// The estimated time until the grant.
 	EstimatedWaitDuration *durationpb.Duration `protobuf:"bytes,3,opt,name=estimated_wait_duration,json=estimatedWaitDuration,proto3" json:"estimated_wait_duration,omitempty"`
 	// Why the client was not enqueued.
 	Error         *ErrorDetail `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
@@ -1315,12 +1315,12 @@ type CancelWaitRequest struct {
 	LockId string `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// The client that waits.
 	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
-	// The version given to EnqueueWaiter; 0 ends the wait whatever it was.
+	// The version given to EnqueueWaiter; 0 matches any version.
 	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Withdraws the Acquire of this request id: its wait ends, so does a grant
-	// that it won meanwhile, and a late attempt of it is refused.
+	// Withdraws the Acquire with this request ID. This removes its waiter, releases any
+	// grant that it has received, and rejects its delayed retries.
 	RequestId string `protobuf:"bytes,100,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Unless it is 0, the grant ends only if every Acquire that has met it had this
+	// If nonzero, the grant is released only if every Acquire that received it had this
 	// `asker`. Otherwise another client may be using it.
 	Asker         uint64 `protobuf:"varint,110,opt,name=asker,proto3" json:"asker,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1395,9 +1395,9 @@ func (x *CancelWaitRequest) GetAsker() uint64 {
 // CancelWaitResponse answers a CancelWaitRequest.
 type CancelWaitResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the wait is over.
+	// Whether the wait was cancelled.
 	Cancelled bool `protobuf:"varint,1,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
-	// Why not.
+	// The reason for a failure.
 	Error         *ErrorDetail `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1542,9 +1542,9 @@ func (x *BackoffAdviceResponse) GetAdvice() *BackoffAdvice {
 // GetStatusRequest asks a member for its state.
 type GetStatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the answer tells how far each peer has come (known to the leader).
+	// Whether to include each peer's replication progress, which only the leader knows.
 	IncludeReplicationDetails bool `protobuf:"varint,1,opt,name=include_replication_details,json=includeReplicationDetails,proto3" json:"include_replication_details,omitempty"`
-	// Whether the member asks all other members how they are. That takes up to a second.
+	// Whether to query the status of all other members, which takes up to a second.
 	IncludeMembers bool `protobuf:"varint,100,opt,name=include_members,json=includeMembers,proto3" json:"include_members,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1599,7 +1599,7 @@ type GetStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The raft group as this member sees it.
 	RaftStatus *RaftStatus `protobuf:"bytes,1,opt,name=raft_status,json=raftStatus,proto3" json:"raft_status,omitempty"`
-	// Counts over the table of locks.
+	// Statistics of the lock table.
 	LockStats *LockManagerStats `protobuf:"bytes,2,opt,name=lock_stats,json=lockStats,proto3" json:"lock_stats,omitempty"`
 	// Whether this member can serve.
 	Health *HealthStatus `protobuf:"bytes,3,opt,name=health,proto3" json:"health,omitempty"`
@@ -1667,24 +1667,25 @@ func (x *GetStatusResponse) GetMembers() []*MemberStatus {
 	return nil
 }
 
-// MemberStatus is what one member says about itself, or why it says nothing.
+// MemberStatus is the status that a member reports, or the reason why it is unreachable.
 type MemberStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The member's name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Leader, Follower, Candidate or Learner. Empty if it does not answer.
+	// Leader, Follower, Candidate, Learner, or Client for a non-member. Empty if it is
+	// unreachable.
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// Whether it answered the member that was asked.
 	Answers bool `protobuf:"varint,3,opt,name=answers,proto3" json:"answers,omitempty"`
 	// Why it does not answer, or cannot serve. Empty if it serves.
 	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
-	// What will break next, such as a slow disk.
+	// Conditions that may soon cause a failure, such as a slow disk.
 	Warnings []string `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Whether the leader has told the lag.
+	// Whether `lag` is valid, which requires a report from the leader.
 	LagKnown bool `protobuf:"varint,6,opt,name=lag_known,json=lagKnown,proto3" json:"lag_known,omitempty"`
 	// How many log entries it lacks.
 	Lag uint64 `protobuf:"varint,7,opt,name=lag,proto3" json:"lag,omitempty"`
-	// How long its recent writes to the log took, on average.
+	// The median duration of its recent log writes.
 	DiskLatency *durationpb.Duration `protobuf:"bytes,8,opt,name=disk_latency,json=diskLatency,proto3" json:"disk_latency,omitempty"`
 	// Its version of raftlock.
 	Version       string `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
@@ -1788,7 +1789,7 @@ func (x *MemberStatus) GetVersion() string {
 // HealthRequest asks a member whether it can serve.
 type HealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Which service is meant; empty is the whole member.
+	// The service to check; empty means the whole member.
 	ServiceName   string `protobuf:"bytes,1,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1834,11 +1835,11 @@ func (x *HealthRequest) GetServiceName() string {
 // HealthResponse answers a HealthRequest.
 type HealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The answer.
+	// Whether the member can serve calls.
 	Status HealthStatus_ServingStatus `protobuf:"varint,1,opt,name=status,proto3,enum=raftlock.HealthStatus_ServingStatus" json:"status,omitempty"`
-	// Its reason, for people.
+	// A human-readable explanation of the status.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// The facts behind it.
+	// Details of the member's health.
 	HealthInfo    *HealthStatus `protobuf:"bytes,3,opt,name=health_info,json=healthInfo,proto3" json:"health_info,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1895,7 +1896,7 @@ func (x *HealthResponse) GetHealthInfo() *HealthStatus {
 	return nil
 }
 
-// PingRequest asks whether the member runs.
+// PingRequest checks that the member is running.
 type PingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1932,7 +1933,7 @@ func (*PingRequest) Descriptor() ([]byte, []int) {
 	return file_pb_raftlock_proto_rawDescGZIP(), []int{22}
 }
 
-// PingResponse says that it does.
+// PingResponse answers a PingRequest.
 type PingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether it knows a leader. Without one it may be cut off from the others.
@@ -1983,15 +1984,15 @@ type LockFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The whole lock id must match: `*` is any run of characters, `?` is one.
 	LockIdPattern string `protobuf:"bytes,1,opt,name=lock_id_pattern,json=lockIdPattern,proto3" json:"lock_id_pattern,omitempty"`
-	// The same for the id of the owner.
+	// A pattern for the owner's ID, with the same syntax.
 	OwnerIdPattern string `protobuf:"bytes,2,opt,name=owner_id_pattern,json=ownerIdPattern,proto3" json:"owner_id_pattern,omitempty"`
 	// Only locks that are held.
 	OnlyHeld bool `protobuf:"varint,3,opt,name=only_held,json=onlyHeld,proto3" json:"only_held,omitempty"`
 	// Only locks that somebody waits for.
 	OnlyContested bool `protobuf:"varint,4,opt,name=only_contested,json=onlyContested,proto3" json:"only_contested,omitempty"`
-	// Only locks that end at this time or sooner.
+	// Only locks that expire at or before this time.
 	ExpiresBefore *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_before,json=expiresBefore,proto3" json:"expires_before,omitempty"`
-	// Only locks that end at this time or later.
+	// Only locks that expire at or after this time.
 	ExpiresAfter *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=expires_after,json=expiresAfter,proto3" json:"expires_after,omitempty"`
 	// Only locks with all of these entries in their metadata.
 	MetadataFilter map[string]string `protobuf:"bytes,7,rep,name=metadata_filter,json=metadataFilter,proto3" json:"metadata_filter,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -2096,16 +2097,16 @@ type Lock struct {
 	LockId string `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	// The client that holds it.
 	OwnerId string `protobuf:"bytes,2,opt,name=owner_id,json=ownerId,proto3" json:"owner_id,omitempty"`
-	// The fencing token: one per grant, growing over all locks of the cluster.
+	// The fencing token. It is unique, and increases across all locks of the cluster.
 	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// When it was granted, by the leader's wall clock.
 	AcquiredAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=acquired_at,json=acquiredAt,proto3" json:"acquired_at,omitempty"`
-	// When it ends, by the wall clock of the member that answers. To reckon with
-	// it, take `remaining`.
+	// When it expires, by the responding member's wall clock. Use `remaining` to compute
+	// deadlines.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
-	// What came with the Acquire.
+	// The metadata from the AcquireRequest.
 	Metadata map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The time left when the answer was made, never below zero.
+	// The remaining TTL at the time of the response; never negative.
 	Remaining *durationpb.Duration `protobuf:"bytes,100,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	// The smallest token of this lock that is still valid; 0 means `version`.
 	Floor         int64 `protobuf:"varint,101,opt,name=floor,proto3" json:"floor,omitempty"`
@@ -2199,8 +2200,8 @@ func (x *Lock) GetFloor() int64 {
 	return 0
 }
 
-// LockInfo describes a lock, held or free. Of several holders it describes the one
-// with the smallest token.
+// LockInfo describes a lock, held or free. If there are several holders, it describes
+// the one with the smallest token.
 type LockInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock.
@@ -2211,21 +2212,22 @@ type LockInfo struct {
 	Version int64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	// When it was granted, by the leader's wall clock.
 	AcquiredAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=acquired_at,json=acquiredAt,proto3" json:"acquired_at,omitempty"`
-	// When it ends, by the wall clock of the member that answers.
+	// When it expires, by the responding member's wall clock.
 	ExpiresAt *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	// How many requests wait.
 	WaiterCount int32 `protobuf:"varint,6,opt,name=waiter_count,json=waiterCount,proto3" json:"waiter_count,omitempty"`
 	// The queue in its order, up to 10 000 waiters, if the request asked for it.
 	WaitersInfo []*WaiterInfo `protobuf:"bytes,7,rep,name=waiters_info,json=waitersInfo,proto3" json:"waiters_info,omitempty"`
-	// What came with the Acquire.
+	// The metadata from the AcquireRequest.
 	Metadata map[string]string `protobuf:"bytes,8,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// When the lock last changed, by the leader's wall clock.
 	LastModifiedAt *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_modified_at,json=lastModifiedAt,proto3" json:"last_modified_at,omitempty"`
-	// The time left when the answer was made, never below zero.
+	// The remaining TTL at the time of the response; never negative.
 	Remaining *durationpb.Duration `protobuf:"bytes,100,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	// How many hold the lock.
+	// The number of holders.
 	HolderCount int32 `protobuf:"varint,101,opt,name=holder_count,json=holderCount,proto3" json:"holder_count,omitempty"`
-	// The holders by token, as many as fit, if the request asked for the waiters.
+	// The holders in token order, if the request set `include_waiters`. The list is
+	// truncated to fit the response.
 	Holders       []*HolderInfo `protobuf:"bytes,102,rep,name=holders,proto3" json:"holders,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2354,13 +2356,13 @@ type HolderInfo struct {
 	Version int64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// When it was granted, by the leader's wall clock.
 	AcquiredAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=acquired_at,json=acquiredAt,proto3" json:"acquired_at,omitempty"`
-	// The time left when the answer was made, never below zero.
+	// The remaining TTL at the time of the response; never negative.
 	Remaining *durationpb.Duration `protobuf:"bytes,4,opt,name=remaining,proto3" json:"remaining,omitempty"`
-	// What came with the Acquire.
+	// The metadata from the AcquireRequest.
 	Metadata map[string]string `protobuf:"bytes,5,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// How much of the lock it takes; 1 if it holds the lock alone.
+	// The number of permits that it holds; 1 for an exclusive lock.
 	Weight int32 `protobuf:"varint,6,opt,name=weight,proto3" json:"weight,omitempty"`
-	// How much may be held in total beside it; 1 if it holds the lock alone.
+	// The maximum total weight of all holders; 1 for an exclusive lock.
 	Limit         int32 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2445,22 +2447,22 @@ func (x *HolderInfo) GetLimit() int32 {
 	return 0
 }
 
-// WaiterInfo describes one place in a queue.
+// WaiterInfo describes one waiter in a lock's queue.
 type WaiterInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The client that waits.
 	ClientId string `protobuf:"bytes,1,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// When it joined, by the leader's wall clock.
 	EnqueuedAt *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=enqueued_at,json=enqueuedAt,proto3" json:"enqueued_at,omitempty"`
-	// When it gives up, by the wall clock of the member that answers.
+	// When its wait times out, by the responding member's wall clock.
 	TimeoutAt *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=timeout_at,json=timeoutAt,proto3" json:"timeout_at,omitempty"`
 	// Its priority.
 	Priority int32 `protobuf:"varint,4,opt,name=priority,proto3" json:"priority,omitempty"`
-	// Its place, 0 being the front.
+	// The queue position; 0 is the front.
 	Position int32 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
-	// How much of the lock it asks for; 0 means 1.
+	// The number of permits that it requests; 0 means 1.
 	Weight int32 `protobuf:"varint,100,opt,name=weight,proto3" json:"weight,omitempty"`
-	// How much may be held in total with it; 0 means 1.
+	// The maximum total weight of all holders that it accepts; 0 means 1.
 	Limit         int32 `protobuf:"varint,101,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2545,16 +2547,16 @@ func (x *WaiterInfo) GetLimit() int32 {
 	return 0
 }
 
-// BackoffAdvice paces repeated attempts.
+// BackoffAdvice recommends the delays between retries.
 type BackoffAdvice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The pause before the first repeat.
+	// The delay before the first retry.
 	InitialBackoff *durationpb.Duration `protobuf:"bytes,1,opt,name=initial_backoff,json=initialBackoff,proto3" json:"initial_backoff,omitempty"`
-	// The longest pause.
+	// The maximum delay.
 	MaxBackoff *durationpb.Duration `protobuf:"bytes,2,opt,name=max_backoff,json=maxBackoff,proto3" json:"max_backoff,omitempty"`
-	// By how much each pause is longer than the one before.
+	// The factor by which the delay grows with each retry.
 	Multiplier float64 `protobuf:"fixed64,3,opt,name=multiplier,proto3" json:"multiplier,omitempty"`
-	// The share of a pause that is random, 0 to 1.
+	// The fraction of each delay that is random, from 0 to 1.
 	JitterFactor  float64 `protobuf:"fixed64,4,opt,name=jitter_factor,json=jitterFactor,proto3" json:"jitter_factor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2623,7 +2625,7 @@ type RaftStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The member that answers.
 	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// What it is in the group: Leader, Follower or Candidate.
+	// Its role: Leader, Follower or Candidate.
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// Its term.
 	Term uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
@@ -2635,13 +2637,13 @@ type RaftStatus struct {
 	LastLogTerm uint64 `protobuf:"varint,6,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
 	// The last entry that it knows to be committed.
 	CommitIndex uint64 `protobuf:"varint,7,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
-	// The last entry that went into its table.
+	// The index of the last entry applied to its lock table.
 	LastApplied uint64 `protobuf:"varint,8,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
 	// The last entry that its newest snapshot covers.
 	SnapshotIndex uint64 `protobuf:"varint,9,opt,name=snapshot_index,json=snapshotIndex,proto3" json:"snapshot_index,omitempty"`
 	// The term of that entry.
 	SnapshotTerm uint64 `protobuf:"varint,10,opt,name=snapshot_term,json=snapshotTerm,proto3" json:"snapshot_term,omitempty"`
-	// How far each peer has come, by name; filled by the leader on request.
+	// Each peer's replication progress, by name. Only the leader sets it, on request.
 	Replication   map[string]*PeerState `protobuf:"bytes,11,rep,name=replication,proto3" json:"replication,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2763,7 +2765,7 @@ type PeerState struct {
 	MatchIndex uint64 `protobuf:"varint,2,opt,name=match_index,json=matchIndex,proto3" json:"match_index,omitempty"`
 	// Whether the peer answers.
 	IsActive bool `protobuf:"varint,3,opt,name=is_active,json=isActive,proto3" json:"is_active,omitempty"`
-	// When it last did.
+	// When the peer last responded.
 	LastActiveAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_active_at,json=lastActiveAt,proto3" json:"last_active_at,omitempty"`
 	// Whether a snapshot is on its way.
 	SnapshotInProgress bool `protobuf:"varint,5,opt,name=snapshot_in_progress,json=snapshotInProgress,proto3" json:"snapshot_in_progress,omitempty"`
@@ -2845,7 +2847,7 @@ func (x *PeerState) GetReplicationLag() uint64 {
 	return 0
 }
 
-// LockManagerStats counts over the table of locks.
+// LockManagerStats holds statistics of the lock table.
 type LockManagerStats struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Locks that are held.
@@ -2854,13 +2856,13 @@ type LockManagerStats struct {
 	TotalWaitersCount int32 `protobuf:"varint,2,opt,name=total_waiters_count,json=totalWaitersCount,proto3" json:"total_waiters_count,omitempty"`
 	// Locks that somebody waits for.
 	ContestedLocksCount int32 `protobuf:"varint,3,opt,name=contested_locks_count,json=contestedLocksCount,proto3" json:"contested_locks_count,omitempty"`
-	// How long a lock is usually held.
+	// The average time for which a lock is held.
 	AverageHoldDuration *durationpb.Duration `protobuf:"bytes,4,opt,name=average_hold_duration,json=averageHoldDuration,proto3" json:"average_hold_duration,omitempty"`
-	// Grants per second, lately.
+	// The recent rate of grants per second.
 	AcquisitionRatePerSecond float64 `protobuf:"fixed64,5,opt,name=acquisition_rate_per_second,json=acquisitionRatePerSecond,proto3" json:"acquisition_rate_per_second,omitempty"`
-	// Releases per second, lately.
+	// The recent rate of releases per second.
 	ReleaseRatePerSecond float64 `protobuf:"fixed64,6,opt,name=release_rate_per_second,json=releaseRatePerSecond,proto3" json:"release_rate_per_second,omitempty"`
-	// Locks that expired, lately.
+	// The number of recently expired locks.
 	ExpiredLocksLastPeriod int32 `protobuf:"varint,7,opt,name=expired_locks_last_period,json=expiredLocksLastPeriod,proto3" json:"expired_locks_last_period,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
@@ -2945,12 +2947,12 @@ func (x *LockManagerStats) GetExpiredLocksLastPeriod() int32 {
 	return 0
 }
 
-// HealthStatus says whether a member can serve, and the facts behind that.
+// HealthStatus reports whether a member can serve calls, with supporting details.
 type HealthStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The verdict.
+	// Whether the member can serve calls.
 	Status HealthStatus_ServingStatus `protobuf:"varint,1,opt,name=status,proto3,enum=raftlock.HealthStatus_ServingStatus" json:"status,omitempty"`
-	// Its reason, for people.
+	// A human-readable explanation of the status.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// Whether this member leads.
 	IsRaftLeader bool `protobuf:"varint,3,opt,name=is_raft_leader,json=isRaftLeader,proto3" json:"is_raft_leader,omitempty"`
@@ -2958,7 +2960,7 @@ type HealthStatus struct {
 	RaftLeaderAddress string `protobuf:"bytes,4,opt,name=raft_leader_address,json=raftLeaderAddress,proto3" json:"raft_leader_address,omitempty"`
 	// The term of this member.
 	RaftTerm uint64 `protobuf:"varint,5,opt,name=raft_term,json=raftTerm,proto3" json:"raft_term,omitempty"`
-	// The last entry that went into its table.
+	// The index of the last entry applied to its lock table.
 	RaftLastApplied uint64 `protobuf:"varint,6,opt,name=raft_last_applied,json=raftLastApplied,proto3" json:"raft_last_applied,omitempty"`
 	// Locks that are held.
 	CurrentActiveLocks int32 `protobuf:"varint,7,opt,name=current_active_locks,json=currentActiveLocks,proto3" json:"current_active_locks,omitempty"`
@@ -2966,7 +2968,7 @@ type HealthStatus struct {
 	CurrentTotalWaiters int32 `protobuf:"varint,8,opt,name=current_total_waiters,json=currentTotalWaiters,proto3" json:"current_total_waiters,omitempty"`
 	// How long this member has been running.
 	Uptime *durationpb.Duration `protobuf:"bytes,9,opt,name=uptime,proto3" json:"uptime,omitempty"`
-	// When the verdict was reached, by this member's wall clock.
+	// When the health was checked, by this member's wall clock.
 	LastHealthCheckAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_health_check_at,json=lastHealthCheckAt,proto3" json:"last_health_check_at,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache

@@ -36,15 +36,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// RaftLock serves one table of locks that a raft group replicates. Any member
-// takes any call; a follower passes it on to the leader.
+// RaftLock is the lock service, backed by a lock table that raft replicates. Any member
+// accepts any call; a follower forwards it to the leader.
 type RaftLockClient interface {
 	// Acquire takes a lock, or waits in its queue until it is granted.
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (*AcquireResponse, error)
-	// Release gives a lock back. The first waiter gets it in the same step.
+	// Release releases a lock, and atomically grants it to the first waiter.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
-	// Renew moves the end of a grant to later. It never makes it end sooner and
-	// never brings a lost lock back.
+	// Renew extends a grant. It never shortens a grant, and cannot restore a lost lock.
 	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
 	// GetLockInfo describes one lock. The read is linearizable.
 	GetLockInfo(ctx context.Context, in *GetLockInfoRequest, opts ...grpc.CallOption) (*GetLockInfoResponse, error)
@@ -61,8 +60,8 @@ type RaftLockClient interface {
 	GetStatus(ctx context.Context, in *GetStatusRequest, opts ...grpc.CallOption) (*GetStatusResponse, error)
 	// Health says whether the member that answers can serve calls now.
 	Health(ctx context.Context, in *HealthRequest, opts ...grpc.CallOption) (*HealthResponse, error)
-	// Ping is answered at once, whatever state the member is in. Clients that wait
-	// in a queue ask it, to notice a machine that hangs.
+	// Ping returns immediately, whatever the member's state. Waiting clients use it to
+	// detect an unresponsive member.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingResponse, error)
 }
 
@@ -188,15 +187,14 @@ func (c *raftLockClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc
 // All implementations must embed UnimplementedRaftLockServer
 // for forward compatibility.
 //
-// RaftLock serves one table of locks that a raft group replicates. Any member
-// takes any call; a follower passes it on to the leader.
+// RaftLock is the lock service, backed by a lock table that raft replicates. Any member
+// accepts any call; a follower forwards it to the leader.
 type RaftLockServer interface {
 	// Acquire takes a lock, or waits in its queue until it is granted.
 	Acquire(context.Context, *AcquireRequest) (*AcquireResponse, error)
-	// Release gives a lock back. The first waiter gets it in the same step.
+	// Release releases a lock, and atomically grants it to the first waiter.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
-	// Renew moves the end of a grant to later. It never makes it end sooner and
-	// never brings a lost lock back.
+	// Renew extends a grant. It never shortens a grant, and cannot restore a lost lock.
 	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
 	// GetLockInfo describes one lock. The read is linearizable.
 	GetLockInfo(context.Context, *GetLockInfoRequest) (*GetLockInfoResponse, error)
@@ -213,8 +211,8 @@ type RaftLockServer interface {
 	GetStatus(context.Context, *GetStatusRequest) (*GetStatusResponse, error)
 	// Health says whether the member that answers can serve calls now.
 	Health(context.Context, *HealthRequest) (*HealthResponse, error)
-	// Ping is answered at once, whatever state the member is in. Clients that wait
-	// in a queue ask it, to notice a machine that hangs.
+	// Ping returns immediately, whatever the member's state. Waiting clients use it to
+	// detect an unresponsive member.
 	Ping(context.Context, *PingRequest) (*PingResponse, error)
 	mustEmbedUnimplementedRaftLockServer()
 }

@@ -38,7 +38,7 @@ type Requests struct {
 	//
 	// `within` is the time until the caller's deadline, or 0 if it has none.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
-	// Counts the client's messages on this stream from 1, as in Replies.
+	// The sequence number of this message, starting at 1; see Replies.
 	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
 	// The `asker` of each Acquire in this message, as in AcquireRequest.
 	Asker uint64 `protobuf:"varint,3,opt,name=asker,proto3" json:"asker,omitempty"`
@@ -119,32 +119,34 @@ type Replies struct {
 	//	             RaftLock has this ErrorDetail in its answer.
 	//	 8 Failed    int code, text message, map details.
 	//	             RaftLock has this ErrorDetail in a gRPC status.
-	//	 9 Declined  nothing more. The member has not made the call. Make it with RaftLock.
+	//	 9 Declined  nothing more. The member did not execute the call. Send it through RaftLock.
 	//	11 Withdrawn nothing more. Version 1.
-	//	12 Queued    nothing more. Version 1. It is no reply: the Acquire waits in its lock's queue,
+	//	12 Queued    nothing more. Version 1. It is not final: the Acquire waits in its lock's queue,
 	//	             and its reply follows. A call gets it at most once.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// The id of the cluster, as in the header raftlock-cluster.
 	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// Where the leader serves clients, as in the header raftlock-leader.
 	Leader string `protobuf:"bytes,3,opt,name=leader,proto3" json:"leader,omitempty"`
-	// The member ends the stream. It has not made the calls that have no reply by now, and
-	// never will. If a stream ends without this, their outcome is unknown.
+	// Set in the member's last message. Calls that still have no reply were not executed,
+	// and never will be. If a stream ends without this flag, their outcome is unknown.
 	Last bool `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
-	// Counts the member's messages on this stream from 1. It is 0 if the sender does not count.
-	// End the stream at any other number than the next. Tags are used again, so a message that
-	// a proxy has doubled could grant the lock of another call.
+	// The sequence number of this message, starting at 1, or 0 if the sender does not number
+	// its messages. Close the stream if a number is out of sequence. Tags are reused, so a
+	// message that a proxy has duplicated could appear to grant another call's lock.
 	Number uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
 	// Pairs of a tag and its `waited` in nanoseconds, as in AcquireResponse. The Granted item of
 	// that tag is in this message, or follows. For a Renew, it is the time that the call took at the member.
 	Waited []int64 `protobuf:"varint,6,rep,packed,name=waited,proto3" json:"waited,omitempty"`
 	// The member's version, in its first message.
 	Version uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
-	// How many streams at this port have lately sent an acquire, or 0 if it does not tell. Each client
-	// should take only its share of the member's capacity for granted. Version 2.
+	// The number of streams on this port that have recently sent an acquire, or 0 if not
+	// reported. Each client should assume only its share of the member's capacity. Version
+	// 2.
 	Clients uint32 `protobuf:"varint,8,opt,name=clients,proto3" json:"clients,omitempty"`
-	// The member has a standing queue of acquires. Keep fewer of them open. RaftLock has the
-	// header raftlock-overloaded with the value 1 for that. Version 2.
+	// Set if the member has a persistent backlog of acquires, so the client should reduce
+	// its concurrency. RaftLock signals this with the header raftlock-overloaded: 1. Version
+	// 2.
 	Overloaded    bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,12 +26,13 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Calls carries many calls of Acquire, Release, Renew and withdrawals on one stream. A call
-// means the same as in the service RaftLock, and passes the same checks. A member need not serve
-// Calls. A client that cannot have the stream uses RaftLock.
+// Calls carries many calls of Acquire, Release, Renew and withdrawals on one stream. A
+// call means the same as in the service RaftLock, and passes the same checks. A member
+// need not serve Calls. A client that cannot open the stream falls back to RaftLock.
 //
-// The format of an item never changes. Each side tells its version, and uses only what
-// the other one has. Version 0 is that of a side that tells none. Versions 1 and 2 add what is marked so.
+// The format of an item never changes. Each side announces its version, and uses only
+// features that the other supports. A side that announces none has version 0. The
+// additions of versions 1 and 2 are marked below.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -43,10 +44,11 @@ const (
 //	map     an int for the count, then a text for each key and a text for its value
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
-// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047, or
-// to 8191 from version 1 on. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
-// An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
-// The member ends a stream that breaks a rule, or whose replies are not read.
+// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047,
+// or to 8191 from version 1 on. Each call gets one reply, even a cancelled one. Only
+// then may its tag be used again. An Acquire with over 64 entries of metadata is
+// declined. A stream may have 64 such calls. The member ends a stream that breaks a
+// rule, or whose replies are not read.
 type CallsClient interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
 	// the first Replies before you send a call. If you close your side, waits are cancelled,
@@ -79,12 +81,13 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // All implementations must embed UnimplementedCallsServer
 // for forward compatibility.
 //
-// Calls carries many calls of Acquire, Release, Renew and withdrawals on one stream. A call
-// means the same as in the service RaftLock, and passes the same checks. A member need not serve
-// Calls. A client that cannot have the stream uses RaftLock.
+// Calls carries many calls of Acquire, Release, Renew and withdrawals on one stream. A
+// call means the same as in the service RaftLock, and passes the same checks. A member
+// need not serve Calls. A client that cannot open the stream falls back to RaftLock.
 //
-// The format of an item never changes. Each side tells its version, and uses only what
-// the other one has. Version 0 is that of a side that tells none. Versions 1 and 2 add what is marked so.
+// The format of an item never changes. Each side announces its version, and uses only
+// features that the other supports. A side that announces none has version 0. The
+// additions of versions 1 and 2 are marked below.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -96,10 +99,11 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 //	map     an int for the count, then a text for each key and a text for its value
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
-// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047, or
-// to 8191 from version 1 on. Each call gets one reply, also a cancelled one. Only then may its tag be used again.
-// An Acquire with over 64 entries of metadata is declined. A stream may have 64 such calls.
-// The member ends a stream that breaks a rule, or whose replies are not read.
+// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047,
+// or to 8191 from version 1 on. Each call gets one reply, even a cancelled one. Only
+// then may its tag be used again. An Acquire with over 64 entries of metadata is
+// declined. A stream may have 64 such calls. The member ends a stream that breaks a
+// rule, or whose replies are not read.
 type CallsServer interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
 	// the first Replies before you send a call. If you close your side, waits are cancelled,

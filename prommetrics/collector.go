@@ -10,9 +10,8 @@ import (
 	"github.com/raftlock/raftlock/metrics"
 )
 
-// Collector is a prometheus.Collector over the counts of one client. It may be
-// used from any number of goroutines, also after the client's Close: the counts
-// then stand still.
+// A Collector is a prometheus.Collector for the metrics of one client. It is safe for concurrent
+// use. After the client is closed, it keeps reporting the last values.
 type Collector struct {
 	metrics client.Metrics
 
@@ -21,8 +20,8 @@ type Collector struct {
 
 var _ prometheus.Collector = (*Collector)(nil)
 
-// New returns a collector over the counts of a client. Nil, which a client
-// without metrics returns, is a collector that has nothing to show.
+// New returns a collector for a client's metrics. If metrics is nil, as for a client that has none,
+// the collector reports nothing.
 func New(metrics client.Metrics) *Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(prometheus.BuildFQName("raftlock", "client", name), help, labels, nil)
@@ -41,14 +40,14 @@ func New(metrics client.Metrics) *Collector {
 	}
 }
 
-// Describe tells what Collect may send.
+// Describe implements prometheus.Collector.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{c.calls, c.retries, c.latency, c.slowest, c.redirects, c.connections, c.durations, c.lost, c.shed} {
 		out <- d
 	}
 }
 
-// Collect sends the counts of this moment.
+// Collect implements prometheus.Collector. It sends the current values.
 func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	if c.metrics == nil {
 		return

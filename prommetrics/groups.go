@@ -9,8 +9,9 @@ import (
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
-// NewGroups returns a collector of all groups of package group that a client may look at. Each scrape
-// reads the locks of their instances and items. If that fails, or takes more than 3 s, it has no series for groups.
+// NewGroups returns a collector for all groups of package group that c is permitted to read. Each
+// scrape reads the locks of their instances and items. If that fails, or takes more than 3 s, it
+// has no series for groups.
 func NewGroups(c client.RaftLockClient) prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc { return prometheus.NewDesc(name, help, []string{"name"}, nil) }
 	return &groupCollector{

@@ -9,8 +9,8 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// NewJobs returns a collector of all jobs of package schedule that a client may look at. It also
-// shows a job whose instances are all gone. Each scrape searches the cluster's locks. If that
+// NewJobs returns a collector for all jobs of package schedule that c is permitted to read,
+// including jobs that no instance runs any more. Each scrape searches the cluster's locks. If that
 // fails, or takes more than 3 s, the scrape has no series for jobs.
 func NewJobs(c client.RaftLockClient) prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc { return prometheus.NewDesc(name, help, []string{"name"}, nil) }

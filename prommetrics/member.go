@@ -9,9 +9,9 @@ import (
 	"github.com/raftlock/raftlock/metrics"
 )
 
-// Member is an *embed.Member or a *raftlock.Node.
+// Member is a source of metrics, such as an *embed.Member or a *raftlock.Node.
 type Member interface {
-	// Metrics returns the values of this moment. It returns when ctx ends, at the latest.
+	// Metrics returns the current metrics. It returns early if ctx is done.
 	Metrics(ctx context.Context) metrics.Member
 }
 
@@ -34,8 +34,8 @@ func NewGRPC(member Member) prometheus.Collector {
 	return newTable(member, "grpc_server_", grpcMetrics)
 }
 
-// NewPrefixedGRPC is NewGRPC with names that begin with raftlock_grpc_server_. It registers
-// beside go-grpc-middleware, also if that counts the same calls on your own server.
+// NewPrefixedGRPC is like [NewGRPC], but its metric names begin with raftlock_grpc_server_. It can
+// share a registry with go-grpc-middleware, even if that counts the same calls on your own server.
 func NewPrefixedGRPC(member Member) prometheus.Collector {
 	return newTable(member, "raftlock_grpc_server_", grpcMetrics)
 }

@@ -17,20 +17,17 @@ var (
 	errStorageNotLoaded = errors.New("raftlock: storage is not loaded, or loaded twice")
 )
 
-// MemoryStorage is a Storage in memory, for tests: a disk and a hold of it, in
-// one. The disk outlives the hold, so that a test can crash a member and start
-// it again with Reopen:
+// MemoryStorage is an in-memory [Storage] for tests. It is a handle to a simulated disk. The disk
+// outlives the handle, so a test can crash a member and restart it with Reopen:
 //
 //	disk := raftlock.NewMemoryStorage()
 //	… a node runs on disk and is crashed …
 //	disk = disk.Reopen()
-//	… a node runs on disk again, with all that the first one was told is durable …
+//	… a node runs on disk again, with all data that the first one had synced …
 //
-// It keeps the entries that it is given, not copies of them: raft changes no
-// entry once it has passed it on, and neither may anybody else. Everything else
-// is copied, in and out, but for a snapshot's bytes, which never change once it is
-// committed. No call blocks; there are no files and no goroutines.
-// Beyond Storage's rules, different holds may be used at the same time.
+// It retains log entries without copying them, so they must not be modified; raft never does. The
+// bytes of a committed snapshot are immutable, and are also shared. All other data is copied. It
+// never blocks, and uses no files or goroutines. Different handles may be used concurrently.
 type MemoryStorage struct {
 	disk   *memoryDisk
 	loaded bool // guarded by disk
@@ -51,16 +48,16 @@ type memoryDisk struct {
 	files    map[uint64]memorySnapshot // the committed ones by index
 }
 
-// NewMemoryStorage returns an empty disk and the hold of it.
+// NewMemoryStorage returns a handle to a new, empty disk.
 func NewMemoryStorage() *MemoryStorage {
 	m := &MemoryStorage{disk: &memoryDisk{files: map[uint64]memorySnapshot{}}}
 	m.disk.holder = m
 	return m
 }
 
-// Reopen returns a new hold of the same disk, for Load to begin with. It takes
-// the disk away from m, closed or not: calls on m return an error from then on,
-// so that a crashed member whose goroutines still run can write no more.
+// Reopen returns a new handle to the same disk, on which Load must be called first. It invalidates
+// m, whether or not m was closed. Later calls on m return an error, so the remaining goroutines of
+// a crashed member cannot write.
 func (m *MemoryStorage) Reopen() *MemoryStorage {
 	m.disk.Lock()
 	defer m.disk.Unlock()
@@ -69,10 +66,11 @@ func (m *MemoryStorage) Reopen() *MemoryStorage {
 	return again
 }
 
-// ReopenTorn is Reopen after a power cut, which takes what was not synced. Of an
-// append that was under way, and is given again, a part is there: nothing, or the
-// term and the vote, or these and some of the entries, or all of it. The commit
-// index may be any since the last sync. pick chooses: it returns 0 to n.
+// ReopenTorn is like Reopen, but simulates a power failure, which loses unsynced data. hard and
+// entries are the arguments of an Append that was in progress. A prefix of that write survives:
+// nothing, the term and vote, those and some entries, or everything. The commit index may revert to
+// any value since the last sync. pick makes these choices, and must return a number from 0 to n,
+// inclusive.
 func (m *MemoryStorage) ReopenTorn(hard *raftpb.HardState, entries []*raftpb.Entry, pick func(n int) int) *MemoryStorage {
 	again := m.Reopen()
 	m.disk.Lock()
@@ -217,9 +215,9 @@ func (d *memoryDisk) begin(id Identity) error {
 	return nil
 }
 
-// Append implements Storage. It refuses what no log may hold: a gap, a term
-// that falls or is above the hard state's, a commit beyond the end or back, and
-// another entry in the place of a committed one.
+// Append implements Storage. It rejects writes that would make the log invalid: a gap, a term that
+// decreases or exceeds that of the hard state, a commit index that decreases or exceeds the last
+// entry, and an entry that overwrites a committed one.
 func (m *MemoryStorage) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 	return m.held(func(d *memoryDisk) error {
 		if raft.IsEmptyHardState(hard) {

@@ -184,7 +184,8 @@ type memoryFile struct{ *bytes.Reader }
 
 func (memoryFile) Close() error { return nil }
 
-// AfterJoin is what the log of a member begins at that joined a running cluster.
+// AfterJoin returns the metadata of the empty base snapshot of a member that has just joined a
+// running cluster.
 func AfterJoin() *raftpb.SnapshotMetadata {
 	return &raftpb.SnapshotMetadata{ConfState: &raftpb.ConfState{}, Index: new(uint64(0)), Term: new(uint64(0))}
 }

@@ -12,126 +12,117 @@ import (
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
-// Storage is a member's disk. One Node owns it from Open to Close and calls it
-// from one goroutine at a time, but for CreateSnapshot, OpenSnapshot and what
-// they return, which may be called beside all else once Load has returned.
-// Every call may block for as long as the disk takes. An error of any call but
-// Load, CreateSnapshot, OpenSnapshot and what these two return is final: the
-// node ends and calls only Close, because a file whose write or fsync failed
-// once says nothing reliable afterwards.
+// Storage persists a member's identity, raft log and snapshots. One Node owns it from Open until
+// Close, and calls it from one goroutine at a time. The exceptions are CreateSnapshot, OpenSnapshot
+// and the values that they return, which may be used concurrently with other calls once Load has
+// returned. Any method may block on the disk.
 //
-// The log stands on a snapshot: at first on the empty state at index 1, term 1,
-// which every initial member makes in Bootstrap and which has no file; or on
-// nothing at all, index 0, on a member that joined a running cluster and waits
-// for its first snapshot. A newer snapshot is made in three steps: its bytes are
-// written aside (CreateSnapshot), made durable (Commit), and named in the log
-// (SaveSnapshot for an own one, InstallSnapshot for one from the leader). Only
-// the last step counts, and it also begins to let go of what is not needed any more: the
-// two newest snapshots that the log can stand on are kept, the first state being
-// one of them while it is there, with all entries behind the older.
+// Errors are fatal, except for those from Load, CreateSnapshot, OpenSnapshot, [SnapshotSink] and
+// [SnapshotFile]. After a fatal error, the node fails and calls only Close, because a file cannot
+// be trusted after a failed write or fsync.
+//
+// The log continues from a base snapshot. On an initial member, the first base is the empty state
+// at index 1 and term 1, which Bootstrap creates and which has no file. On a member that joined a
+// running cluster, the base has index 0 until the first snapshot arrives.
+//
+// A new snapshot is stored in three steps. CreateSnapshot writes it to a temporary location, and
+// Commit makes it durable. Then SaveSnapshot records it in the log, or InstallSnapshot if it came
+// from the leader. The snapshot takes effect only with this last step, which also starts
+// compaction. Compaction keeps the two newest snapshots that can serve as a base, counting the
+// initial empty state, and all entries after the older one.
 type Storage interface {
-	// Load returns all that is durable. It is the first call, made once. It
-	// repairs a torn last record, which a crash leaves behind, and removes what
-	// unfinished calls have left; anything else that does not read back as
-	// written is refused with an error around ErrCorrupt that names file and
-	// offset, and changes nothing.
+	// Load returns the durable state. It is called once, before any other method. It repairs a last
+	// record that a crash has torn, and removes the remains of unfinished calls. For any other
+	// damage, it changes nothing, and returns an error that wraps ErrCorrupt and names the file and
+	// offset.
 	//
-	// The log stands on the newest snapshot. If its file is damaged, it stands
-	// on the older one and the logger is told: nothing is lost by that, for the
-	// log still has all entries in between. If no snapshot is left that the
-	// log can stand on, the error is around ErrCorrupt; if the newest is of a
-	// format that only a newer version knows, around ErrUnknownFormat.
+	// The base is the newest snapshot. If its file is damaged, Load logs that and uses the older
+	// one. No data is lost, because the log still has the entries in between. If no usable base
+	// remains, the error wraps ErrCorrupt. If the newest snapshot has a newer version's format, the
+	// error wraps raftlock.ErrUnknownFormat.
 	Load() (Recovered, error)
 
-	// SaveIdentity replaces the identity, atomically and durably. It is
-	// called before Bootstrap or Join with Members unset, and after it only to
-	// set Started, or to unset it as the last call before Close. On a member that was
-	// never started it may also unset ClusterID and Members: that takes Bootstrap back,
-	// which may then be called again. Each of these calls may also change Forgotten.
+	// SaveIdentity replaces the identity atomically and durably. Before Bootstrap or Join, it is
+	// called with Members unset. Afterwards it is called only to set Started, or to clear it as the
+	// last call before Close. If Started was never set, it may also clear ClusterID and Members.
+	// That undoes Bootstrap, which may then be called again. Any of these calls may also change
+	// Forgotten.
 	SaveIdentity(id Identity) error
 
-	// Bootstrap makes the first state durable: an empty log that begins after
-	// index 1 of term 1 with the node ids of id.Members as voters, and id,
-	// whose Members are set. It is called on a storage whose identity
-	// has no Members, and not after Join. If the process dies within it, Load
-	// answers either as before the call or as after it.
+	// Bootstrap durably stores id, whose Members are set, and the initial state: an empty log that
+	// begins after index 1 of term 1, with the node IDs of id.Members as voters. It is called only
+	// while the stored identity has no Members, and never after Join. It must be atomic: after a
+	// crash, Load returns the state from either before or after the call.
 	Bootstrap(id Identity) error
 
-	// Join is Bootstrap for a member that was admitted to a running cluster:
-	// id's Members, this one among them, are what the cluster told it, and
-	// id.Joined is set. The log begins at nothing: index 0, no voters, no hard
-	// state. Until InstallSnapshot it takes hard states that commit nothing,
-	// and no entries.
+	// Join is like Bootstrap, for a member that joins a running cluster. id.Members is the
+	// membership that it received, including itself, and id.Joined is set. The log starts at index
+	// 0, with no voters and no hard state. Until InstallSnapshot is called, Append accepts no
+	// entries, and only hard states with a commit index of 0.
 	Join(id Identity) error
 
-	// Append makes a hard state (ignored when empty) and entries durable, in
-	// one write and one fsync (and one more where entries come with a new
-	// term, so that no crash leaves an entry of a term above the hard state's).
-	// The first entry's index is at most one above the last one's; entries
-	// from there on are replaced, none of which may be committed. The call
-	// owns neither argument after it has returned. When it has returned nil,
-	// Load answers with what it was given, whatever happens to the machine;
-	// only a hard state that changes nothing but the commit index may be
-	// written without fsync, and be lost with the machine or the process: raft
-	// finds the commit index again, and what must not be forgotten until then, the
-	// changes of the members, is found in the entries.
+	// Append durably stores entries and the hard state, unless that is empty. It uses one write and
+	// one fsync, plus another if the entries come with a new term, so that a crash never leaves an
+	// entry with a higher term than the hard state.
+	//
+	// The first entry's index is at most one past the end of the log. Existing entries from that
+	// index on are replaced, and must not be committed. Append does not take ownership of its
+	// arguments.
+	//
+	// Once Append has returned nil, Load must return the data even after a power failure. As an
+	// exception, a hard state that changes only the commit index need not be synced, and may be
+	// lost in a crash. Raft recovers the commit index, and until then, membership changes are read
+	// from the entries.
 	Append(hard *raftpb.HardState, entries []*raftpb.Entry) error
 
-	// CreateSnapshot begins the snapshot of a state, aside. Index, term and
-	// members of meta must be what the bytes say that follow. It counts for
-	// nothing until it is committed and named by SaveSnapshot or
-	// InstallSnapshot: if the process dies before that, Load removes it.
+	// CreateSnapshot starts writing a snapshot to a temporary location. The index, term and members
+	// in meta must match the data that is written. The snapshot has no effect until it is committed
+	// and passed to SaveSnapshot or InstallSnapshot. If the process crashes before that, Load
+	// removes it.
 	//
-	// Several may be under way at once, of the same index too: the one that is
-	// committed last counts. An error is not final, a full disk's neither: the
-	// caller decides. What is written of a large state can fill a disk on which
-	// the log still has room, so that the right answer is to discard the
-	// snapshot, to tell the operator and to try again later.
+	// Several snapshots may be in progress at once. If they have the same index, the last one to be
+	// committed wins. Errors are not fatal, even for a full disk, which may still have room for the
+	// log. The caller should discard the snapshot, report the error, and retry later.
 	CreateSnapshot(meta *raftpb.SnapshotMetadata) (SnapshotSink, error)
 
-	// SaveSnapshot names an own, committed snapshot: one that the log has the
-	// entry of, which is committed (a hard state that says so is written first
-	// if the last one does not). When it has returned nil, Load answers with
-	// this snapshot, unless its file is damaged. It lets go of entries and
-	// snapshots that are not needed any more, see above.
+	// SaveSnapshot records a local snapshot in the log, after its Commit. The log contains the
+	// snapshot's last entry, which raft has committed. If the stored commit index is lower,
+	// SaveSnapshot first updates the hard state. Once it has returned nil, Load returns this
+	// snapshot, unless its file is damaged. SaveSnapshot then compacts the log, as described at
+	// [Storage].
 	//
-	// A snapshot that the log has been overtaken by (an own one that was under
-	// way while a newer one was installed) is removed, and the error is nil.
-	// One that is older than a damaged snapshot is refused.
+	// If a newer snapshot was installed in the meantime, SaveSnapshot removes this one and returns
+	// nil. It rejects a snapshot that is older than a damaged one.
 	SaveSnapshot(meta *raftpb.SnapshotMetadata) error
 
-	// InstallSnapshot names a committed snapshot from the leader, whose index
-	// is above what is committed here, and makes hard durable, whose commit is
-	// that index at least. If the log has the entry of that index and term, it
-	// stays as it is; otherwise the snapshot takes the place of all entries, and
-	// of all earlier snapshots. If the process dies within it, Load answers
-	// either as before the call or as after it.
+	// InstallSnapshot records a snapshot from the leader in the log, after its Commit, and durably
+	// stores hard. The snapshot's index is above the local commit index, and at most that of hard.
+	// If the log has an entry with the snapshot's index and term, the log is kept. Otherwise the
+	// snapshot replaces all entries and earlier snapshots. The call must be atomic, like Bootstrap.
 	InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.HardState) error
 
-	// OpenSnapshot opens a committed snapshot that has not been let go of. It
-	// can be read until it is closed, whatever becomes of it meanwhile. The
-	// error is around fs.ErrNotExist when there is none of that index; the
-	// first state, at index 1, has none.
+	// OpenSnapshot opens the committed snapshot with the given index. The file stays readable until
+	// it is closed, even if the snapshot is deleted. If there is no such snapshot, the error wraps
+	// fs.ErrNotExist. That includes the initial state at index 1, which has no file.
 	OpenSnapshot(index uint64) (SnapshotFile, error)
 
-	// Close lets go of files and locks. It writes nothing that Append has not
-	// written. Calls after it return an error, those of a SnapshotSink too; a
-	// second Close returns nil. A SnapshotFile stays open.
+	// Close releases files and file locks, without writing any new data. After that, Close returns
+	// nil, and all other methods return an error, as do those of a SnapshotSink. An open
+	// SnapshotFile stays readable.
 	Close() error
 }
 
-// SnapshotSink is where a snapshot is written to. It is used from one goroutine
-// at a time and ends with Commit or Discard. After an error of Write or Commit
-// only Discard is of use.
+// A SnapshotSink receives the data of a new snapshot. It is used by one goroutine at a time, which
+// must finish with Commit or Discard. After Write or Commit has failed, only Discard may be called.
 type SnapshotSink interface {
 	io.Writer
 
-	// Commit makes the snapshot durable under its name: for OpenSnapshot at
-	// once, for Load when SaveSnapshot or InstallSnapshot have named it. A disk
-	// reads it back before and refuses what is not the snapshot of the meta data
-	// that CreateSnapshot was given; memory does not. The end of ctx ends the
-	// reading, so that a large snapshot does not hold up the end of a member.
-	// After an error nothing is left of it.
+	// Commit makes the snapshot durable. OpenSnapshot can open it immediately, but Load returns it
+	// only after SaveSnapshot or InstallSnapshot. If Commit fails, the snapshot is removed.
+	//
+	// The disk implementation first reads the snapshot back, and verifies it against the metadata
+	// given to CreateSnapshot; MemoryStorage does not. Cancelling ctx aborts the verification, so
+	// that a large snapshot does not delay a shutdown.
 	Commit(ctx context.Context) error
 
 	// Discard removes the snapshot. After Commit or Discard it does nothing,
@@ -139,22 +130,22 @@ type SnapshotSink interface {
 	Discard() error
 }
 
-// SnapshotFile is a snapshot to read, by any number of goroutines at once.
+// A SnapshotFile is a snapshot that is open for reading. It is safe for concurrent use.
 type SnapshotFile interface {
 	io.ReaderAt
 	io.Closer
 
-	// Size is in bytes.
+	// Size returns the snapshot's size in bytes.
 	Size() int64
 }
 
-// Recovered is what Storage.Load found.
+// Recovered is the durable state that Storage.Load returns.
 type Recovered struct {
 	// Identity is nil when the storage is empty.
 	Identity *Identity
-	// Snapshot is the state that the log stands on; nil as long as Identity
-	// has no Members. Its bytes come from OpenSnapshot if its index is above 1.
-	// Index 0 is that of a member which joined and has no state yet.
+	// Snapshot describes the base snapshot, from which the log continues. It is nil until Identity
+	// has Members. If its index is above 1, OpenSnapshot returns its data. Index 0 means that the
+	// member has joined, but has not received a snapshot yet.
 	Snapshot *raftpb.SnapshotMetadata
 	// Hard is the last hard state; nil when none was saved.
 	Hard *raftpb.HardState
@@ -162,7 +153,7 @@ type Recovered struct {
 	Entries []*raftpb.Entry
 }
 
-// AfterBootstrap is what Load will find after Bootstrap.
+// AfterBootstrap returns the state that Load must return after Bootstrap(id).
 func AfterBootstrap(id Identity) Recovered {
 	var voters []uint64
 	for _, m := range id.Members {
@@ -176,21 +167,21 @@ func AfterBootstrap(id Identity) Recovered {
 	}
 }
 
-// ErrCorrupt is in the error of Open when a file of the data directory does
-// not read back as it was written, beyond the torn end that a crash leaves.
-// The text names the file, the offset and what to do. Nothing was changed.
+// ErrCorrupt is wrapped in the error of raftlock.Open if a file in the data directory is damaged,
+// other than by a torn last write after a crash. The message names the file and offset, and says
+// what to do. The directory is left unchanged.
 var ErrCorrupt = errors.New("raftlock: data directory is corrupt")
 
-// ErrLocked is in the error of Open when another process, or another member of
-// this one, has the data directory open.
+// ErrLocked is wrapped in the error of raftlock.Open if the data directory is in use by another
+// process, or by another member in this process.
 var ErrLocked = errors.New("raftlock: data directory is in use")
 
-// CheckSnapshot reads a snapshot to the end of r and returns what it is the
-// state of: index, term and the members of raft. It verifies every byte by
-// checksums and keeps at most a megabyte at a time. The error is around
-// ErrUnknownFormat when only a newer version can have written the snapshot; any
-// other says that it is damaged, or is r's own. It is for implementations of
+// CheckSnapshot reads a snapshot from r until EOF, verifies all its checksums, and returns its
+// index, term and raft members. It buffers at most a megabyte, and is meant for implementations of
 // Storage.
+//
+// If the snapshot was written by a newer version, the error wraps raftlock.ErrUnknownFormat. Any
+// other error either comes from r, or means that the snapshot is damaged.
 func CheckSnapshot(r io.Reader) (*raftpb.SnapshotMetadata, error) {
 	header, _, err := snapshot.Read(r, nil)
 	if err != nil {

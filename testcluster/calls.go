@@ -158,14 +158,17 @@ func (c inside) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*cli
 	return result, err
 }
 
+// GetBackoffAdvice implements [client.Client].
 func (c *Client) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	return send(ctx, c, retry.Call{Op: "GetBackoffAdvice"}, same(client.Client.GetBackoffAdvice, req))
 }
 
+// GetStatus implements [client.Client].
 func (c *Client) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	return send(ctx, c, retry.Call{Op: "GetStatus"}, same(client.Client.GetStatus, req))
 }
 
+// Health implements [client.Client].
 func (c *Client) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	result, err := send(ctx, c, retry.Call{Op: "Health"}, same(client.Client.Health, req))
 	if result == nil {

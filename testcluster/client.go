@@ -23,12 +23,13 @@ const (
 	withdrawPause = 100 * time.Millisecond
 )
 
-// Client is a client on a machine of its own: with a clock of its own (SkewRate),
-// and a way of its own to the cluster (Cut, DropAnswers), that can be stopped
-// (Pause). It is a client.Client of one member, in process, that goes to another
-// one when that is crashed: a call that a crash or a fault of the machine
-// interrupts is made again, with the same identity, as the retry policy says. Cluster.Dial
-// makes one that goes over gRPC instead. Its methods may be called concurrently.
+// A Client is a [client.Client] on a simulated machine. A test can make the machine's clock drift
+// (SkewRate), break its network connection (Cut, DropAnswers), and freeze it (Pause). It is safe
+// for concurrent use.
+//
+// A Client calls one member in process, and switches to another if that member crashes. An
+// interrupted call is retried with the same IDs, according to the retry policy. For a client that
+// uses gRPC, see [Cluster.Dial].
 type Client struct {
 	cluster *Cluster
 	machine *machine
@@ -61,7 +62,7 @@ func (c *Cluster) newClient(m *machine) *Client {
 
 var _ client.Client = (*Client)(nil)
 
-// Client returns a client that begins at the leader.
+// Client returns a new client that is initially connected to the leader.
 func (c *Cluster) Client() *Client {
 	c.tb.Helper()
 	if !c.isAlive("Client") {
@@ -70,8 +71,7 @@ func (c *Cluster) Client() *Client {
 	return c.ClientOn(c.Leader())
 }
 
-// ClientOn returns a client that begins at member i, and stays there as long as
-// that runs.
+// ClientOn returns a new client that uses member i for as long as that member is running.
 func (c *Cluster) ClientOn(i int) *Client {
 	cl := c.newClient(newMachine())
 	cl.mu.member = i
@@ -80,11 +80,11 @@ func (c *Cluster) ClientOn(i int) *Client {
 	return cl
 }
 
-// Clock is the machine's, for the holders of package client.
+// Clock returns the simulated machine's clock, which package client uses to track leases.
 func (c *Client) Clock() clock.Clock { return c.machine.warp.Clock() }
 
-// Logger is that of the client.Config given to Dial, for client.Lead. It is nil for
-// other clients.
+// Logger returns the logger from the configuration that was passed to [Cluster.Dial]. It returns
+// nil for other clients.
 func (c *Client) Logger() *slog.Logger { return c.logger }
 
 // errAllDown is what calls return when every member is crashed.
@@ -161,8 +161,8 @@ func (c *Client) sibling() *Client {
 	return other
 }
 
-// GetLeaderAddress returns what the present member knows: nothing in a cluster
-// that serves nobody outside.
+// GetLeaderAddress returns the leader's client address, as known to the member that the client is
+// using. It returns "" if the cluster serves no remote clients.
 func (c *Client) GetLeaderAddress() string {
 	cl, err := c.at()
 	if err != nil {
@@ -171,15 +171,14 @@ func (c *Client) GetLeaderAddress() string {
 	return cl.GetLeaderAddress()
 }
 
-// IsConnected reports whether the machine's line stands, to a member that knows a
-// leader.
+// IsConnected reports whether the client is connected to a member that knows a leader.
 func (c *Client) IsConnected() bool {
 	cl, err := c.at()
 	l, _ := c.machine.way()
 	return err == nil && !l.isBroken() && cl.IsConnected()
 }
 
-// GetMetrics returns nil for calls in process, which are not measured.
+// GetMetrics returns the client's metrics, or nil for an in-process client, which has none.
 func (c *Client) GetMetrics() client.Metrics {
 	if c.remote == nil {
 		return nil
@@ -187,7 +186,7 @@ func (c *Client) GetMetrics() client.Metrics {
 	return c.remote.GetMetrics()
 }
 
-// SetRetryPolicy governs the repeats of calls made from now on.
+// SetRetryPolicy sets the retry policy for subsequent calls.
 func (c *Client) SetRetryPolicy(policy client.RetryPolicy) {
 	if cl, err := c.at(); err == nil {
 		cl.SetRetryPolicy(policy)
@@ -197,7 +196,7 @@ func (c *Client) SetRetryPolicy(policy client.RetryPolicy) {
 	c.mu.policy = &policy
 }
 
-// Close closes this client only.
+// Close closes the client. It does not affect the cluster or other clients.
 func (c *Client) Close() error {
 	cl, err := c.at()
 	c.mu.Lock()

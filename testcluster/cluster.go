@@ -29,10 +29,10 @@ const (
 	glance = 20 * tick
 )
 
-// Cluster is a lock cluster of one test. Its methods may be called
-// concurrently; those that wait fail the test when what they wait for does not
-// come, and must therefore be called from the test's own goroutine. Members are
-// numbered from 0.
+// A Cluster is an in-memory lock cluster for one test. Its members are numbered from 0.
+//
+// It is safe for concurrent use. But methods that wait for a condition fail the test on a timeout,
+// so call those from the test's goroutine.
 type Cluster struct {
 	hookCarrier
 
@@ -100,28 +100,27 @@ type member struct {
 	}
 }
 
-// Option changes what New makes.
+// An Option configures a cluster created by [New].
 type Option func(*Cluster)
 
-// WithLimits gives the members limits of your own.
+// WithLimits sets the members' limits.
 func WithLimits(limits raftlock.Limits) Option {
 	return func(c *Cluster) { c.limits = limits }
 }
 
-// WithSnapshots lets the members take snapshots, and cut their logs, by measures of
-// your own: kilobytes make both happen within a test.
+// WithSnapshots sets the thresholds for snapshots and log compaction. Use a few kilobytes to
+// trigger both during a test.
 func WithSnapshots(s raftlock.Snapshots) Option {
 	return func(c *Cluster) { c.snaps = s }
 }
 
-// WithReadmit lets a member come back by itself after LoseDisk and Restart.
+// WithReadmit lets a member rejoin automatically after LoseDisk and Restart.
 func WithReadmit() Option {
 	return func(c *Cluster) { c.readmit = true }
 }
 
-// New starts a cluster of size members (1 to 9) for the test and returns when
-// it has a leader. The test's cleanup compares the members' tables and stops
-// them.
+// New starts a cluster of 1 to 9 members, and waits until it has a leader. It registers a cleanup
+// that compares the members' lock tables and shuts them down.
 func New(tb testing.TB, size int, opts ...Option) *Cluster {
 	tb.Helper()
 	if size < 1 || size > 9 {
@@ -276,7 +275,7 @@ func (c *Cluster) running(i int) *raftlock.Node {
 	return m.mu.node
 }
 
-// Leader waits for a leader that a majority follows and returns its number.
+// Leader waits until a quorum follows one leader, and returns the leader's number.
 func (c *Cluster) Leader() int {
 	c.tb.Helper()
 	if !c.isAlive("Leader") {
@@ -365,8 +364,9 @@ func (c *Cluster) wait(what string, holds func() bool) {
 	}
 }
 
-// Crash stops member i at once: nothing is handed over, and its disk keeps what was durable.
-// The others find its connections reset, as after kill -9. For a silent death, isolate it first.
+// Crash stops member i immediately, without a leadership transfer. Its disk keeps all synced data.
+// The other members see its connections reset, as after kill -9. To simulate a machine that just
+// stops responding, call Isolate first.
 func (c *Cluster) Crash(i int) {
 	c.tb.Helper()
 	if !c.isAlive("Crash") {
@@ -438,8 +438,8 @@ func (c *Cluster) CrashLeader() int {
 	return i
 }
 
-// Restart starts member i, which is down, again with the disk that it had. It
-// does not wait for it.
+// Restart starts member i again with its existing disk. The member must be down. Restart does not
+// wait until it is ready.
 func (c *Cluster) Restart(i int) {
 	c.tb.Helper()
 	if !c.isAlive("Restart") {
@@ -448,7 +448,7 @@ func (c *Cluster) Restart(i int) {
 	c.start(i)
 }
 
-// Isolate cuts member i off from all others, until Heal.
+// Isolate disconnects member i from all other members until Heal is called.
 func (c *Cluster) Isolate(i int) {
 	if !c.isAlive("Isolate") {
 		return
@@ -456,8 +456,8 @@ func (c *Cluster) Isolate(i int) {
 	c.network.Isolate(c.roll.list()[i].addr)
 }
 
-// Partition cuts the members into groups that do not reach each other, until
-// Heal. A member that is in no group is alone.
+// Partition splits the members into groups that cannot reach each other until Heal is called. A
+// member that is in no group is isolated.
 func (c *Cluster) Partition(groups ...[]int) {
 	if !c.isAlive("Partition") {
 		return
@@ -476,8 +476,7 @@ func (c *Cluster) Partition(groups ...[]int) {
 	c.network.Partition(addrs...)
 }
 
-// Heal ends all faults of the network. What is under way arrives when it would
-// have.
+// Heal removes all network faults between members. Messages in flight keep their delay.
 func (c *Cluster) Heal() {
 	if !c.isAlive("Heal") {
 		return

@@ -22,31 +22,35 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
-// DeploymentConfig has the settings of embed.Config that a Deployment knows, with the same defaults.
+// DeploymentConfig configures a [Deployment]. Fields that also exist in embed.Config have the same
+// meaning and default.
 type DeploymentConfig struct {
 	Voters     int
 	VoterGrace time.Duration
 	Snapshots  raftlock.Snapshots
-	// InitPause, unless it is 0, sets AutoInit. Otherwise call Init.
+	// InitPause, if nonzero, enables AutoInit with this recovery pause. Otherwise call
+	// [Deployment.Init].
 	InitPause time.Duration
-	// DNS lists an instance from ListAfter after its start, until UnlistAfter after its end.
-	// ListAfter breaks what AutoInit assumes.
+	// ListAfter and UnlistAfter are how long DNS takes to list a new instance, and to drop a
+	// stopped one. A nonzero ListAfter violates AutoInit's assumption that DNS lists every running
+	// instance.
 	ListAfter, UnlistAfter time.Duration
 	Limits                 raftlock.Limits
-	// Seed decides the jitter of DelayDisk.
+	// Seed is the random seed for the jitter of DelayDisk.
 	Seed uint64
 }
 
-// Deployment is instances of a service that use embed.Config.Join, on disks and a network in memory.
-// It has the timing of production, so use it in a testing/synctest bubble:
+// A Deployment simulates the instances of a service that uses embed.Config.Join, with in-memory
+// disks and an in-memory network. It uses production timeouts, so use it in a testing/synctest
+// bubble:
 //
 //	d := testcluster.Deploy(t, 5)
 //	for _, old := range d.Instances() {
 //		d.Replace(old)
 //	}
 //
-// Call its methods from the test's goroutine. The test's cleanup ends all instances, and checks
-// what their clients have seen by the rules of package history.
+// Call its methods from the test's goroutine. The test's cleanup stops all instances, and checks
+// their clients' calls against the rules of package history.
 type Deployment struct {
 	tb       testing.TB
 	cfg      DeploymentConfig
@@ -68,7 +72,8 @@ type Deployment struct {
 
 type listing struct{ from, until time.Time }
 
-// Instance is one run of an instance of a Deployment. Its methods may be called concurrently.
+// An Instance is one process of a [Deployment]; a restart creates a new Instance. It is safe for
+// concurrent use.
 type Instance struct {
 	core      *instance.Instance
 	zone      string
@@ -82,19 +87,22 @@ type Instance struct {
 	service   *service // nil without Serve
 }
 
-// Name is the name that the instance has chosen.
+// Name returns the instance's generated name.
 func (i *Instance) Name() string { return i.core.Name() }
 
-// Role is "client", "learner" or "voter", as far as the instance knows.
+// Role returns the instance's own view of its role: "voter", "learner", or "client" for a
+// non-member.
 func (i *Instance) Role() string { return i.core.Role() }
 
-// Client is what embed.Member.Client returns.
+// Client returns the instance's lock client, like embed.Member.Client.
 func (i *Instance) Client() client.Client { return i.locks }
 
-// Node is what embed.Member.Node returns. Make no lock calls through it: they would not be recorded.
+// Node returns the underlying node, like embed.Member.Node. Do not make lock calls through it,
+// because they would be missing from the recorded history.
 func (i *Instance) Node() *raftlock.Node { return i.core.Node() }
 
-// Ready is closed when embed.Start would return.
+// Ready returns a channel that is closed once the instance can serve, which is when embed.Start
+// would return.
 func (i *Instance) Ready() <-chan struct{} { return i.core.Ready() }
 
 // Probe returns nil if embed.Member.HealthHandler would answer with 200.
@@ -103,7 +111,8 @@ func (i *Instance) Probe(ctx context.Context) error {
 	return err
 }
 
-// Deploy starts instances, founds a cluster, and waits until it has its voters.
+// Deploy starts the given number of instances, bootstraps a cluster, and waits until it has all its
+// voters.
 func Deploy(tb testing.TB, instances int) *Deployment {
 	tb.Helper()
 	d := NewDeployment(tb, DeploymentConfig{})
@@ -137,19 +146,20 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 	return d
 }
 
-// Instances returns those that run, the oldest first.
+// Instances returns the running instances, oldest first.
 func (d *Deployment) Instances() []*Instance { return slices.Clone(d.running) }
 
-// Start starts an instance with a new name, address and disk. It does not wait. zone may be empty.
+// Start starts an instance with a new name, address and disk. It does not wait until the instance
+// is ready. zone may be empty.
 func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, d.newDisk(false)) }
 
-// StartEphemeral is Start with embed.Config.Ephemeral. A restart keeps that setting.
+// StartEphemeral is like Start, but sets embed.Config.Ephemeral. A restart keeps that setting.
 func (d *Deployment) StartEphemeral(zone string) *Instance { return d.start("", zone, d.newDisk(true)) }
 
-// Restart starts an instance that has ended at a new address, with its name and its disk.
+// Restart starts a stopped instance again, with the same name and disk but a new address.
 func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(), old.zone, old.disk) }
 
-// RestartEmpty is Restart with an empty disk.
+// RestartEmpty is like Restart, but with an empty disk.
 func (d *Deployment) RestartEmpty(old *Instance) *Instance {
 	return d.start(old.Name(), old.zone, d.newDisk(old.disk.ephemeral))
 }
@@ -201,10 +211,12 @@ func (d *Deployment) resolve(context.Context) (addrs []string, _ error) {
 	return addrs, nil
 }
 
-// Init does what `raftlock init --pause` does. It gives up after 30 s.
+// Init bootstraps the cluster with the given recovery pause, like `raftlock init --pause`. It times
+// out after 30 s.
 func (d *Deployment) Init(pause time.Duration) error { return d.InitExpect(pause, 0) }
 
-// InitExpect is Init with `--expect`, which one or two instances need.
+// InitExpect is like Init with the flag `--expect`, which is required for fewer than three
+// instances.
 func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 	if len(d.running) == 0 {
 		return errors.New("testcluster: no instance is running")
@@ -214,10 +226,12 @@ func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 	return d.running[0].operator().Init(ctx, protocol.InitRequest{Pause: pause, Expect: instances})
 }
 
-// Recover does what `raftlock recover --live --pause` does at an instance, with these as `--gone`.
-// empty is `--empty`. It may be called from any goroutine.
+// Recover recovers from a lost quorum through this instance, like `raftlock recover --live`. Its
+// arguments correspond to the flags `--pause`, `--empty` and `--gone`. It may be called from any
+// goroutine.
 //
-// The survivor may lack the last changes. So a later answer without them does not count as a stale read.
+// The surviving member may lack the latest changes, so the history check does not report their
+// absence as a stale read.
 func (i *Instance) Recover(ctx context.Context, pause time.Duration, empty bool, gone ...*Instance) error {
 	req := protocol.RecoverRequest{Pause: pause, Empty: empty}
 	for _, g := range gone {
@@ -235,8 +249,9 @@ func (i *Instance) operator() operator.Operator {
 	return operator.Operator{Transport: i.transport, Addresses: []string{i.transport.Addr()}}
 }
 
-// Replace is one step of a rolling update: it starts an instance, waits until that is ready, and stops old.
-// Work that still runs in old loses its client, as in a crash. Use Serve to have it stopped first.
+// Replace performs one step of a rolling update: it starts an instance, waits until it is ready,
+// and stops old. Work that still runs in old loses its client, as in a crash. Use Serve to have it
+// stopped first.
 func (d *Deployment) Replace(old *Instance) *Instance {
 	d.tb.Helper()
 	next := d.start("", old.zone, d.newDisk(old.disk.ephemeral))
@@ -245,17 +260,17 @@ func (d *Deployment) Replace(old *Instance) *Instance {
 	return next
 }
 
-// Stop closes instances at the same moment, and waits for their end. Voters wait for successors.
-// It first ends their pauses, and mends their disks.
+// Stop shuts the instances down gracefully and concurrently, and waits for them. Voters wait for
+// replacements. Stop first resumes the instances if they are paused, and repairs their disks.
 func (d *Deployment) Stop(instances ...*Instance) { d.BeginStop(instances...)() }
 
-// BeginStop is Stop in the background, as when pods are deleted. Instances no longer lists them.
-// Call wait before you restart one of them.
+// BeginStop is like Stop, but returns immediately, like deleting pods. [Deployment.Instances] no
+// longer lists the instances. Call wait before you restart any of them.
 func (d *Deployment) BeginStop(instances ...*Instance) (wait func()) {
 	return d.end(instances, (*Instance).close)
 }
 
-// Kill ends instances without a word to the others.
+// Kill stops the instances abruptly, without notifying the others.
 func (d *Deployment) Kill(instances ...*Instance) {
 	d.end(instances, func(i *Instance) error {
 		if i.service != nil {
@@ -293,7 +308,8 @@ func (d *Deployment) end(instances []*Instance, how func(*Instance) error) (wait
 	return all.Wait
 }
 
-// Partition cuts the links between some instances and all others that run now, until Heal.
+// Partition disconnects the given instances from all other currently running instances until Heal
+// is called.
 func (d *Deployment) Partition(side ...*Instance) {
 	for _, a := range side {
 		for _, b := range d.running {
@@ -304,17 +320,17 @@ func (d *Deployment) Partition(side ...*Instance) {
 	}
 }
 
-// Cut breaks the link between two instances, until Heal. Either may be closing.
+// Cut disconnects two instances from each other until Heal is called. Either may be shutting down.
 func (d *Deployment) Cut(a, b *Instance) {
 	d.network.Cut(a.transport.Addr(), b.transport.Addr())
 	d.network.Cut(b.transport.Addr(), a.transport.Addr())
 }
 
-// Heal ends all partitions.
+// Heal undoes all calls of Partition and Cut.
 func (d *Deployment) Heal() { d.network.Heal() }
 
-// Settle waits until all instances are ready, all voters run, and no change is possible. It
-// returns the voters, the leader first.
+// Settle waits until all instances are ready, all voters are running, and no further membership
+// change is possible. It returns the voters, the leader first.
 func (d *Deployment) Settle() (voters []*Instance) {
 	d.tb.Helper()
 	d.await("settled cluster", func() bool {

@@ -5,35 +5,36 @@ import (
 	"time"
 )
 
-// DelayDisk has every write to an instance's disk take delay, and up to jitter more, until
-// MendDisk or the end of the instance. Zeros end it.
+// DelayDisk makes each write to the instance's disk take delay, plus a random time up to jitter,
+// until MendDisk is called or the instance stops. Zero values remove the delay.
 func (d *Deployment) DelayDisk(i *Instance, delay, jitter time.Duration) {
 	d.tb.Helper()
 	d.requireRunning(i)
 	i.disk.faults.slow(max(0, delay), max(0, jitter))
 }
 
-// HangDisk lets every write to an instance's disk block, until MendDisk or the end of the instance.
+// HangDisk blocks all writes to the instance's disk until MendDisk is called or the instance stops.
 func (d *Deployment) HangDisk(i *Instance) {
 	d.tb.Helper()
 	d.requireRunning(i)
 	i.disk.faults.hang()
 }
 
-// MendDisk ends what DelayDisk and HangDisk did.
+// MendDisk undoes DelayDisk and HangDisk.
 func (d *Deployment) MendDisk(i *Instance) { i.disk.faults.mend() }
 
-// Pause stops an instance as SIGSTOP stops a process, until Resume, Stop or Kill. It sends and writes
-// nothing, and its connections stay open. Calls of its client neither begin nor return, and its holds
-// are neither renewed nor ended. The time-outs of calls that are under way run on.
+// Pause freezes an instance, like SIGSTOP, until Resume, Stop or Kill is called. The instance sends
+// and writes nothing, but its connections stay open. Its client's calls neither start nor return,
+// and its holders neither renew their locks nor notice an expiry. The timeouts of calls in progress
+// keep running.
 func (d *Deployment) Pause(i *Instance) {
 	d.tb.Helper()
 	d.requireRunning(i)
 	i.warp.Pause()
 }
 
-// Resume lets an instance go on: what was due during the pause is due now.
-// It does nothing to an instance that is not paused.
+// Resume unfreezes an instance. Timers that expired during the pause fire immediately. Resume does
+// nothing if the instance is not paused.
 func (d *Deployment) Resume(i *Instance) { i.warp.Resume() }
 
 func (d *Deployment) requireRunning(i *Instance) {

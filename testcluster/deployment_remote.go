@@ -18,9 +18,9 @@ import (
 // joinHost is the DNS name of all instances.
 const joinHost = "instances.invalid"
 
-// Dial returns the client of a remote program, which knows only the DNS name in Join. The address
-// of an instance that has ended is silent, as that of a deleted pod is. Partitions do not affect
-// the client. The test's cleanup closes it.
+// Dial returns a remote client that knows only the DNS name in Join. Connections to a stopped
+// instance get no response, as with a deleted pod. Partitions do not affect the client. The test's
+// cleanup closes it.
 func (d *Deployment) Dial() client.Client {
 	d.tb.Helper()
 	remote, err := client.Dial(client.Config{
@@ -35,7 +35,8 @@ func (d *Deployment) Dial() client.Client {
 	return d.recorder.Client(remote, fmt.Sprint("remote", d.dialed))
 }
 
-// CacheDNS makes DNS repeat its present answer for ttl, to instances and to remote clients.
+// CacheDNS makes DNS return its current records to instances and remote clients for the duration
+// ttl.
 func (d *Deployment) CacheDNS(ttl time.Duration) {
 	addrs, _ := d.resolve(context.Background()) // in memory: no error
 	d.mu.Lock()

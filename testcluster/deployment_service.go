@@ -2,12 +2,12 @@ package testcluster
 
 import "context"
 
-// Serve runs your service in each instance, also in those that start later. It calls serve when
-// the instance is ready, on a goroutine of its own.
+// Serve runs your service in each instance, including those that start later. It calls serve when
+// the instance is ready, in a new goroutine.
 //
 // Stop and Replace then cancel ctx and wait for serve before they close the instance, so a rollout
-// is graceful. Kill cancels ctx, too, but the service can release nothing. The test fails if serve
-// returns an error or does not stop, as in [Scenario.Run].
+// is graceful. Kill cancels ctx, too, but the service cannot release its locks. The test fails if
+// serve returns an error or does not stop, as in [Scenario.Run].
 func (d *Deployment) Serve(serve func(ctx context.Context, i *Instance) error) {
 	d.tb.Helper()
 	if serve == nil || d.serve != nil {

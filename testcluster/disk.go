@@ -180,9 +180,9 @@ func (d *faultyDisk) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb
 	return d.MemoryStorage.InstallSnapshot(meta, hard)
 }
 
-// HangDisk lets every write to member i's disk block, as a dying disk or a
-// stalled volume does, until MendDisk. The member runs on: a leader gives its
-// leadership away after two election time-outs, or later if the other disks are slow, too.
+// HangDisk blocks all writes to member i's disk, like a stalled volume, until MendDisk is called.
+// The member keeps running. If it is the leader, it gives up the leadership after two election
+// timeouts, or later if the other disks are also slow.
 func (c *Cluster) HangDisk(i int) {
 	if !c.isAlive("HangDisk") {
 		return
@@ -190,9 +190,9 @@ func (c *Cluster) HangDisk(i int) {
 	c.roll.list()[i].faults.hang()
 }
 
-// FailDisk lets every write to member i's disk fail, until MendDisk. The member
-// ends with its next write (Node(i).Err says why), and counts as crashed from
-// then on: Restart starts it again.
+// FailDisk makes all writes to member i's disk fail until MendDisk is called. The member fails at
+// its next write, and Node(i).Err returns the cause. It then counts as crashed, so Restart can
+// start it again.
 func (c *Cluster) FailDisk(i int) {
 	if !c.isAlive("FailDisk") {
 		return
@@ -200,8 +200,8 @@ func (c *Cluster) FailDisk(i int) {
 	c.roll.list()[i].faults.fail(errDiskFails)
 }
 
-// MendDisk ends what HangDisk, FailDisk and DelayDisk did. The end of the test does the
-// same for every disk.
+// MendDisk undoes HangDisk, FailDisk and DelayDisk for member i. The test's cleanup repairs all
+// disks.
 func (c *Cluster) MendDisk(i int) {
 	if !c.isAlive("MendDisk") {
 		return
@@ -209,9 +209,9 @@ func (c *Cluster) MendDisk(i int) {
 	c.roll.list()[i].faults.mend()
 }
 
-// LoseDisk crashes member i, if it runs, and takes all that is on its disk. After
-// a Restart it comes with an empty one, and ends with raftlock.ErrDiskLost, unless
-// another member's ReplaceMember was called before.
+// LoseDisk crashes member i if it is running, and erases its disk. After Restart, the member fails
+// with raftlock.ErrDiskLost, unless ReplaceMember was first called on another member, or the
+// cluster uses [WithReadmit].
 func (c *Cluster) LoseDisk(i int) {
 	if !c.isAlive("LoseDisk") {
 		return
@@ -225,8 +225,8 @@ func (c *Cluster) LoseDisk(i int) {
 	m.mu.disk, m.mu.initial, m.mu.lost = raftlock.NewMemoryStorage(), nil, true
 }
 
-// DelayDisk has every write to member i's disk take delay, and up to jitter more,
-// until MendDisk. Zeros end it.
+// DelayDisk makes each write to member i's disk take delay, plus a random time up to jitter, until
+// MendDisk is called. Zero values remove the delay.
 func (c *Cluster) DelayDisk(i int, delay, jitter time.Duration) {
 	if !c.isAlive("DelayDisk") {
 		return
@@ -234,10 +234,9 @@ func (c *Cluster) DelayDisk(i int, delay, jitter time.Duration) {
 	c.roll.list()[i].faults.slow(max(0, delay), max(0, jitter))
 }
 
-// LoseUnsynced is Crash by a power cut in the middle of a write: of what member i
-// was writing any part may be on its disk, chosen by the seed, and what it had
-// written without a sync may be gone. HangDisk and DelayDisk see to it that
-// something is under way. Nothing is lost that the member was told is durable.
+// LoseUnsynced is like Crash, but simulates a power failure. Unsynced data may be lost, and a write
+// in progress may be stored in part, depending on the seed. Synced data is never lost. Use HangDisk
+// or DelayDisk to ensure that a write is in progress.
 func (c *Cluster) LoseUnsynced(i int) {
 	c.tb.Helper()
 	if !c.isAlive("LoseUnsynced") {

@@ -59,16 +59,16 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	e.reportGaps(t)
 }
 
-// ExploreOption changes what Explore tries.
+// An ExploreOption configures [Explore].
 type ExploreOption func(*exploreConfig)
 
-// WithSeeds tries count seeds, from first on. The default is 30 seeds, from 1 on.
+// WithSeeds runs count consecutive seeds, starting at first. The default is seeds 1 to 30.
 func WithSeeds(first uint64, count int) ExploreOption {
 	return func(c *exploreConfig) { c.firstSeed, c.seeds = first, count }
 }
 
-// WithDuration sets for how long new faults begin, in virtual time. The default is 3 minutes.
-// Choose at least three periods of the service's rarest job, or use [WithStartTime].
+// WithDuration sets how long Explore keeps injecting faults, in virtual time. The default is 3
+// minutes. Choose at least three periods of the service's rarest job, or use [WithStartTime].
 func WithDuration(d time.Duration) ExploreOption {
 	return func(c *exploreConfig) { c.duration = d }
 }
@@ -81,7 +81,8 @@ func WithFaults(kinds ...Fault) ExploreOption {
 // WithStartTime sets the virtual time at which each run begins, in the years 2000 to 2199. The default
 // is midnight UTC on 1 January 2000. To test a nightly job, begin 30 seconds before it is due.
 //
-// Explore then makes a baseline run, as with [Strict], so that faults can aim at steps that come only once.
+// Explore then makes a baseline run, as with [Strict], so that faults can target steps that occur
+// only once.
 func WithStartTime(start time.Time) ExploreOption {
 	return func(c *exploreConfig) { c.start = start }
 }
@@ -94,14 +95,14 @@ func WithRestarts() ExploreOption {
 
 // Strict fails the test in these cases, which are otherwise warnings:
 //
-//   - No step took effect.
+//   - No process executed a [Step].
 //   - The service called [Step] with a context that belongs to no process.
 //   - A job of package schedule was never due.
 //   - No pause outlasted the TTL of a lock.
-//   - Work that goes on in a run without faults has stopped after them.
+//   - Work that continues in a run without faults has stopped after them.
 //
-// For the last, Explore calls the test's function once more before the first seed. In that baseline
-// run, [Scenario.Run] injects no fault, and ends the function as t.SkipNow does.
+// To detect the last case, Explore calls the test's function once more before the first seed. In
+// that baseline run, [Scenario.Run] injects no fault, and ends the function as t.SkipNow does.
 func Strict() ExploreOption {
 	return func(c *exploreConfig) { c.strict = true }
 }

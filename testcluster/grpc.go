@@ -18,16 +18,16 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
-// WithGRPC has every member serve programs that do not embed, over connections
-// in memory, for tests of the remote client; see ClientConfig. A member that is
-// crashed takes its connections with it, without a word.
+// WithGRPC makes every member serve remote clients over in-memory gRPC connections; see
+// [Cluster.ClientConfig]. When a member crashes, its connections are dropped without a graceful
+// shutdown.
 func WithGRPC() Option {
 	return func(c *Cluster) { c.front = &front{doors: map[string]*door{}} }
 }
 
-// ClientConfig is what client.Dial needs to reach a cluster made WithGRPC. Its
-// endpoints are the members' in their order: leave some out for a client that
-// does not know them. It fails the test of another cluster.
+// ClientConfig returns a configuration with which client.Dial can reach the cluster. Its endpoints
+// are in member order; remove some to test a client that does not know all members. ClientConfig
+// fails the test unless the cluster was created with [WithGRPC].
 func (c *Cluster) ClientConfig() client.Config {
 	c.tb.Helper()
 	if !c.isAlive("ClientConfig") {
@@ -46,10 +46,9 @@ func (c *Cluster) ClientConfig() client.Config {
 	return cfg
 }
 
-// Dial returns a client that goes over gRPC, on a machine of its own, as a
-// program would that does not embed a member. cfg is what ClientConfig returned, or
-// what the test made of it. The test's cleanup closes the client. It fails the
-// test when client.Dial fails.
+// Dial returns a remote gRPC client on its own simulated machine. cfg is the result of
+// [Cluster.ClientConfig], which the test may modify. Dial fails the test if client.Dial fails. The
+// test's cleanup closes the client.
 func (c *Cluster) Dial(cfg client.Config) *Client {
 	c.tb.Helper()
 	if !c.isAlive("Dial") {

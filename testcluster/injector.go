@@ -15,10 +15,11 @@ const (
 	FaultPause Fault = "pause"
 	// FaultKill ends a process as kill -9 does, and starts another within 5 s.
 	FaultKill Fault = "kill"
-	// FaultCut cuts a process off from the cluster and from HTTP, for up to two TTLs. Its steps go on.
+	// FaultCut disconnects a process from the cluster and from HTTP for up to two TTLs. Its steps,
+	// such as database calls, still succeed.
 	FaultCut Fault = "network cut"
-	// FaultLostAnswers loses the answers to a process's lock calls, and the HTTP responses from and to
-	// it, for up to two TTLs. The requests take effect.
+	// FaultLostAnswers drops the responses to a process's lock calls, and the HTTP responses that
+	// it sends and receives, for up to two TTLs. The requests still take effect.
 	FaultLostAnswers Fault = "lost answers"
 	// FaultLeaderCrash crashes the raft leader, and restarts it within 5 s.
 	FaultLeaderCrash Fault = "raft leader crash"

@@ -2,9 +2,9 @@ package testcluster
 
 import "github.com/raftlock/raftlock/client"
 
-// Instance returns the client that instance i of a service gets from embed.Start, when all
-// instances have the same configuration. The first ones are the members, and have a client
-// in process. Each further one is a client over gRPC, which needs a cluster made WithGRPC.
+// Instance returns the client that instance i of a service would get from embed.Start if all
+// instances had the same InitialCluster. If i is a member's number, the client is in process. For a
+// higher i, it is a non-member's gRPC client, which requires [WithGRPC].
 func (c *Cluster) Instance(i int) *Client {
 	c.tb.Helper()
 	if i < len(c.roll.list()) {

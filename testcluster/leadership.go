@@ -2,8 +2,8 @@ package testcluster
 
 import "context"
 
-// TransferLeadership hands the leadership to member i and returns when it leads.
-// It fails the test when the member is down, or cannot take it.
+// TransferLeadership makes member i the leader, and waits for the transfer to complete. It fails
+// the test if the member is down or cannot take over.
 func (c *Cluster) TransferLeadership(i int) {
 	c.tb.Helper()
 	if !c.isAlive("TransferLeadership") {

@@ -20,51 +20,49 @@ const (
 	unanswered = 15 * time.Second
 )
 
-// Cut cuts the client's machine off, until Mend: what it sends does not arrive,
-// and what is sent to it does not either. Like a real network it says nothing. A
-// call that is under way may be applied; its answer is lost. For 3 s more calls
-// go into the dead connection: they are not applied, but their caller cannot know
-// (client.ErrOutcomeUnknown, around client.ErrUnavailable). Then both sides take
-// the connection for broken, and a member lets go of what waited over it; from
-// now on calls try to connect, for 5 s at a time, and when the retry policy
-// allows no more attempts they end with client.ErrUnavailable, nothing proposed.
-// A context that ends comes first, as ever.
+// Cut silently drops all traffic to and from the client's machine until Mend is called. A call in
+// progress may be applied, but its response is lost.
 //
-// What is held through the client cannot be renewed: client.Hold and its kin end
-// before the cluster may grant the lock to another.
+// For the first 3 s, new calls are sent on the dead connection. They are not applied, but the
+// caller cannot know that, so their errors wrap both client.ErrOutcomeUnknown and
+// client.ErrUnavailable. Then both sides detect the broken connection, and the member abandons the
+// calls that were waiting on it. Later calls try to connect for 5 s per attempt. When the retry
+// policy is exhausted, they fail with client.ErrUnavailable, and have no effect. Any call returns
+// earlier if its context is done.
+//
+// The client's locks cannot be renewed. client.Hold and similar helpers report the loss before the
+// cluster can grant the lock to another caller.
 func (c *Client) Cut() {
 	if c.cluster.isAlive("Client.Cut") {
 		c.machine.cut()
 	}
 }
 
-// Mend ends what Cut and DropAnswers did. Calls that lost their connection make
-// their next attempt, with the same identity.
+// Mend undoes Cut and DropAnswers. Calls that lost their connection are retried with the same IDs.
 func (c *Client) Mend() {
 	if c.cluster.isAlive("Client.Mend") {
 		c.machine.mend()
 	}
 }
 
-// DropAnswers loses every answer to the client, until Mend: its calls are applied,
-// and their connection breaks before it hears of it. A call that changes
-// something ends, after the attempts of the retry policy, with
-// client.ErrOutcomeUnknown around client.ErrUnavailable, one that reads with
-// client.ErrUnavailable alone.
+// DropAnswers drops every response to the client until Mend is called. Each call is applied, but
+// its connection breaks before the response arrives. When the retry policy is exhausted, the call
+// fails with client.ErrUnavailable. Unless the call only reads, the error also wraps
+// client.ErrOutcomeUnknown.
 func (c *Client) DropAnswers() {
 	if c.cluster.isAlive("Client.DropAnswers") {
 		c.machine.drop(true)
 	}
 }
 
-// Pause stops the client's machine as SIGSTOP stops a process and a hypervisor a
-// machine, until Resume or Wake. Its clock stands still: no renewal is made, no
-// hold ends. Calls neither begin nor return, whatever becomes of their contexts. The
-// cluster's time goes on. After 15 s a member takes the connection for broken
-// and lets go of what waited over it.
+// Pause freezes the client's machine, like SIGSTOP or a suspended VM, until Resume or Wake is
+// called. The machine's clock stops, so its holders neither renew their locks nor notice an expiry.
+// Calls neither start nor return, even if their contexts are done. Time continues for the cluster.
+// After 15 s, the member considers the connection broken, and abandons the calls that were waiting
+// on it.
 //
-// The code of the test and of the service runs on, and is what a real machine
-// would not run: until Resume, it believes in every lock that it held.
+// Unlike on a real frozen machine, your own goroutines keep running. Until Resume, they believe
+// that they still hold their locks.
 func (c *Client) Pause() {
 	if c.cluster.isAlive("Client.Pause") {
 		c.cluster.watch.partial.Store(true) // its ends are not what it believes
@@ -72,27 +70,26 @@ func (c *Client) Pause() {
 	}
 }
 
-// Resume ends a pause as SIGCONT does: the time has passed for the machine, too,
-// and what was due meanwhile happens at once. A hold whose time was over in the
-// pause ends now, with client.ErrLockLost.
+// Resume unfreezes the machine, like SIGCONT. Its clock jumps forward, and overdue timers fire
+// immediately. Locks whose leases expired during the pause are reported as lost, with
+// client.ErrLockLost.
 func (c *Client) Resume() {
 	if c.cluster.isAlive("Client.Resume") {
 		c.machine.resume((*clock.Warp).Resume)
 	}
 }
 
-// Wake ends a pause as a suspended machine wakes up: its monotonic clock has
-// stood still, so that timers fire as much later. Holds end all the same, since
-// they count the time that the machine has slept.
+// Wake unfreezes the machine as if it woke from suspend. Its monotonic clock has not advanced, so
+// timers are late by the length of the pause. Leases still expire, because they include the time
+// spent in suspend.
 func (c *Client) Wake() {
 	if c.cluster.isAlive("Client.Wake") {
 		c.machine.resume((*clock.Warp).Wake)
 	}
 }
 
-// SkewRate lets the client's clock gain ppm microseconds in each second from now
-// on, or lose them if it is negative. What is held through the client counts by
-// that clock; real machines keep within 500.
+// SkewRate makes the client's clock gain ppm microseconds per second, or lose time if ppm is
+// negative. The client's leases are measured on this clock. Real clocks drift by at most 500 ppm.
 func (c *Client) SkewRate(ppm float64) {
 	if c.cluster.isAlive("Client.SkewRate") {
 		c.cluster.watch.skewed(ppm)

@@ -6,17 +6,16 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
-// Everyone stands for every member where a fault of the network asks for one:
-// Cut(Everyone, 2) lets nobody reach member 2, which still reaches all.
+// Everyone can be passed instead of a member number to apply a network fault to all members. For
+// example, Cut(Everyone, 2) drops all messages to member 2, but none from it.
 const Everyone = -1
 
-// Cut loses all that member from sends to member to, until Mend or Heal. The
-// other direction works on, but neither opens a new connection to the other:
-// that takes both.
+// Cut drops all messages in one direction between two members until Mend or Heal is called. The
+// other direction keeps working on existing connections, but neither member can open a new
+// connection to the other.
 func (c *Cluster) Cut(from, to int) { c.links("Cut", from, to, c.network.Cut) }
 
-// Mend ends what Cut, Delay, Drop, Duplicate and Reorder did to one direction of
-// a link.
+// Mend undoes Cut, Delay, Drop, Duplicate and Reorder for one direction of a link.
 func (c *Cluster) Mend(from, to int) {
 	c.links("Mend", from, to, func(a, b string) {
 		c.network.Mend(a, b)
@@ -24,31 +23,30 @@ func (c *Cluster) Mend(from, to int) {
 	})
 }
 
-// Delay has whatever member from sends to member to take delay, and up to jitter
-// more, until Mend or Heal. Frames of one connection stay in their order. Above
-// half an election time-out, which is 100 ms, leaders are deposed for it. Zeros end
-// it.
+// Delay delays each message in one direction of a link by delay, plus a random time up to jitter,
+// until Mend or Heal is called. Messages on one connection stay in order. A delay of more than half
+// the election timeout of 100 ms causes leader changes. Zero values remove the delay.
 func (c *Cluster) Delay(from, to int, delay, jitter time.Duration) {
 	c.weather("Delay", from, to, func(w *memnet.Weather) { w.Delay, w.Jitter = max(0, delay), max(0, jitter) })
 }
 
-// Drop loses a frame from member from to member to with probability p, until Mend
-// or Heal. Members speak over connections that lose nothing in between: so it
-// breaks there, with all that would have come behind, and they connect anew. Cut is
-// what to use for silence. Zero ends it.
+// Drop loses each message in one direction of a link with probability p, until Mend or Heal is
+// called. Connections are reliable streams, so a loss breaks the connection and discards its later
+// messages, and the members reconnect. To drop messages silently, use Cut. A probability of zero
+// removes the fault.
 func (c *Cluster) Drop(from, to int, p float64) {
 	c.weather("Drop", from, to, func(w *memnet.Weather) { w.Drop = p })
 }
 
-// Duplicate lets a frame from member from to member to arrive, with probability p,
-// while the sender is told that the connection broke, until Mend or Heal. It cannot
-// know what has arrived, and what it sends again comes twice. Zero ends it.
+// Duplicate causes duplicate messages in one direction of a link until Mend or Heal is called. With
+// probability p, a message is delivered but its sender sees a broken connection, so anything that
+// it resends arrives twice. A probability of zero removes the fault.
 func (c *Cluster) Duplicate(from, to int, p float64) {
 	c.weather("Duplicate", from, to, func(w *memnet.Weather) { w.Duplicate = p })
 }
 
-// Reorder is Duplicate, but what is under way arrives up to late later: behind much
-// of what is sent over the next connection. Zero ends it.
+// Reorder is like Duplicate, but also delays the messages in flight by up to late, so that messages
+// on the next connection overtake them. A probability of zero removes the fault.
 func (c *Cluster) Reorder(from, to int, p float64, late time.Duration) {
 	c.weather("Reorder", from, to, func(w *memnet.Weather) { w.Reorder, w.Late = p, max(0, late) })
 }

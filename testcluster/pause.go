@@ -10,10 +10,9 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
-// Pause stops member i as SIGSTOP stops a process, until Resume: it thinks
-// nothing, sends nothing, writes nothing, and no timer of it fires. Who calls it
-// waits, and so does what it is sent. It fails the test when the member is down.
-// A Crash ends the pause as well, as SIGKILL would.
+// Pause freezes member i, like SIGSTOP, until Resume or Crash is called. The member processes,
+// sends and writes nothing, and its timers do not fire. Calls to it block, and messages to it are
+// queued. Pause fails the test if the member is down.
 func (c *Cluster) Pause(i int) {
 	c.tb.Helper()
 	if c.isAlive("Pause") && c.node(i) != nil {
@@ -21,17 +20,17 @@ func (c *Cluster) Pause(i int) {
 	}
 }
 
-// Resume lets member i go on: time has passed, what was due meanwhile is due now,
-// and what has come meanwhile is there. It does nothing to a member that runs.
+// Resume unfreezes member i. Its overdue timers fire, and it receives the queued messages. Resume
+// does nothing if the member is not paused.
 func (c *Cluster) Resume(i int) {
 	if c.isAlive("Resume") {
 		c.roll.list()[i].warp.Resume()
 	}
 }
 
-// SkewRate lets member i's clock gain ppm microseconds in each second from now on,
-// or lose them if it is negative, also after a Restart; real machines keep within
-// 500. It ends with SkewRate(i, 0), which leaves the clock where it is.
+// SkewRate makes member i's clock gain ppm microseconds per second, or lose time if ppm is
+// negative. Real clocks drift by at most 500 ppm. The drift continues after Restart. SkewRate(i, 0)
+// stops it, but keeps the accumulated offset.
 func (c *Cluster) SkewRate(i int, ppm float64) {
 	if c.isAlive("SkewRate") {
 		c.watch.skewed(ppm)

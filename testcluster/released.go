@@ -10,11 +10,12 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// RequireReleased has the test fail, at its end, if a lock is still held then: the
-// message names each lock with all its holders. Call it right after New. It looks when
-// the cleanups have run that were registered after New, and gives what is
-// released behind its caller's back, as by the end of a context, a moment. It
-// ignores the ":done" locks of client.Once and schedule.Run, which nobody releases.
+// RequireReleased fails the test if any lock is still held at its end, and lists those locks with
+// their holders. Call it right after New.
+//
+// The check runs after the cleanups that were registered after New. It waits briefly for background
+// releases, such as those after a context is cancelled. It ignores the ":done" locks of client.Once
+// and schedule.Run, which are never released.
 func (c *Cluster) RequireReleased() {
 	c.tb.Helper()
 	if !c.isAlive("RequireReleased") {

@@ -49,10 +49,9 @@ func (r *roll) enter(seed uint64) int {
 	return i
 }
 
-// Add makes a place for one more member, starts that with an empty disk, and
-// returns its number, the next one. It does not wait for the member, which is
-// ready when it has caught up, and votes soon after that; Members of any
-// [raftlock.Node] tells. Members are taken away by their Node's RemoveMember.
+// Add adds a member, starts it with an empty disk, and returns its number, which is the next unused
+// one. It does not wait for the member to catch up and become a voter; use [raftlock.Node.Members]
+// to check that. To remove a member, use [raftlock.Node.RemoveMember].
 func (c *Cluster) Add() int {
 	c.tb.Helper()
 	if !c.isAlive("Add") {

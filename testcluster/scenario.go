@@ -29,8 +29,8 @@ const (
 	stopped
 )
 
-// Scenario is one seed of Explore. Call Go, OnRecovered and then Run from the test's goroutine.
-// The other methods may be called from any goroutine.
+// A Scenario is one run of [Explore], with one seed. Call Go, OnRecovered and then Run from the
+// test's goroutine. The other methods may be called from any goroutine.
 type Scenario struct {
 	*exploration
 	*trial
@@ -88,11 +88,12 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 // process has finished, and is not restarted.
 //
 // The test fails if a process that was not killed returns any other error, if serve has not
-// returned 5 minutes after the end of ctx, and if no lock was ever granted. A fault of another
-// process can hold up a graceful stop. So during a fault and for two TTLs after it, a stop may
-// take longer, or return any error. A rolling restart is no such fault. See also [WithRestarts].
+// returned 5 minutes after ctx was cancelled, or if no lock was ever granted. A fault of another
+// process can delay a graceful stop. So during a fault and for two TTLs after it, a stop may take
+// longer, or return any error. A rolling restart does not count as such a fault. See also
+// [WithRestarts].
 //
-// The test also fails for a deadlock: holders wait for each other, and no timeout ends that.
+// The test also fails for a deadlock: holders wait for each other, and no timeout breaks the cycle.
 func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error) {
 	s.t.Helper()
 	s.requireSetup("Run", serve != nil)
@@ -179,31 +180,35 @@ func (s *Scenario) checkRecovery() {
 	}
 }
 
-// Go has Run call fn on a goroutine of its own, to send requests or to watch the service. No fault
-// strikes fn. Run cancels ctx, and waits for fn, before it stops the processes.
+// Go registers fn to run in its own goroutine during Run, for example to send requests or to
+// monitor the service. No faults are injected into fn. Run cancels ctx and waits for fn before it
+// stops the processes.
 func (s *Scenario) Go(fn func(ctx context.Context)) {
 	s.t.Helper()
 	s.requireSetup("Go", fn != nil)
 	s.loads = append(s.loads, fn)
 }
 
-// OnRecovered has Run call check when the faults are over, and the locks of dead processes have
-// expired. The service runs undisturbed until check returns, so check can sleep and expect progress.
+// OnRecovered registers a function that Run calls after all faults are healed and the locks of dead
+// processes have expired. The service runs undisturbed until check returns, so check can sleep and
+// expect progress.
 func (s *Scenario) OnRecovered(check func()) {
 	s.t.Helper()
 	s.requireSetup("OnRecovered", check != nil)
 	s.checks = append(s.checks, check)
 }
 
-// Processes returns those that a load balancer would list, the oldest first: all that have neither
-// ended nor been told to stop. Some may be paused or cut off. During restarts, there may be none.
+// Processes returns the processes that a load balancer would list, oldest first: those that have
+// neither exited nor been told to stop. Some may be paused or disconnected. During restarts, the
+// list may be empty.
 func (s *Scenario) Processes() []*Process {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(s.processes), (*Process).stopping)
 }
 
-// HTTPClient returns the test's own client, which reaches "http://" + Process.Addr() and nothing else.
+// HTTPClient returns an HTTP client for the test's own requests. It can reach only "http://" +
+// Process.Addr().
 func (s *Scenario) HTTPClient() *http.Client { return s.outside.client }
 
 // Dial is like [Process.Dial], for the test's own connections.

@@ -34,34 +34,36 @@ type Process struct {
 	fault *injection // the one that it suffers, or nil
 }
 
-// Name is "p1", "p2" and so on. A restart gives a new name.
+// Name returns "p1", "p2" and so on. A restarted process has a new name.
 func (p *Process) Name() string { return p.name }
 
-// Index is from 0 to n-1 among the n processes of Run. A replacement has the index of the process
-// that it replaces. In a rolling restart, both may run for a moment.
+// Index returns the process's index, from 0 to n-1, among the n processes of Run. A replacement has
+// the index of the process that it replaces. In a rolling restart, both may run for a moment.
 func (p *Process) Index() int { return p.index }
 
-// Client is the process's lock client.
+// Client returns the process's lock client.
 func (p *Process) Client() client.Client { return p.locks }
 
-// Addr is the host and port of Listener. A restart gives a new address.
+// Addr returns the host and port of Listener. A restarted process has a new address.
 func (p *Process) Addr() string { return p.host.addr.hostPort }
 
-// Listener accepts the connections to Addr, in memory. Step works with the contexts of the requests
-// that an http.Server or a grpc.Server reads from it. It is closed with its connections when the process ends.
+// Listener returns an in-memory listener for Addr. If an http.Server or grpc.Server serves it, the
+// contexts of its requests can be passed to [Step]. The listener and its connections are closed
+// when the process exits.
 func (p *Process) Listener() net.Listener { return p.host }
 
-// HTTPClient reaches the other processes, and nothing else. The faults of both ends apply.
+// HTTPClient returns an HTTP client that can reach only the scenario's processes. Faults at either
+// end affect its requests.
 func (p *Process) HTTPClient() *http.Client { return p.host.client }
 
-// Dial connects to the Addr of a process. The faults of both ends apply. For gRPC, pass it to
-// grpc.WithContextDialer, and use the target "passthrough:///" + Addr.
+// Dial connects to the Addr of a process. Faults at either end affect the connection. For gRPC,
+// pass it to grpc.WithContextDialer, and use the target "passthrough:///" + Addr.
 func (p *Process) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return p.host.dial(ctx, "tcp", addr)
 }
 
-// Running reports whether the process is neither paused nor dead. Go cannot freeze or kill goroutines,
-// so a check that looks into the memory of processes must skip those that do not run.
+// Running reports whether the process is neither paused nor dead. Go cannot freeze or kill
+// goroutines, so a check that inspects the state of processes must skip those that are not running.
 func (p *Process) Running() bool { return !p.dead() && p.locks.machine.paused() == nil }
 
 func (p *Process) dead() bool     { return p.host.life.Err() != nil }

@@ -5,11 +5,10 @@ import (
 	"math/rand/v2"
 )
 
-// WithSeed decides whatever chance decides about faults: which frames a link
-// loses, repeats or holds up and for how long, how slow a disk is, what a power cut
-// leaves. The same seed gives the same faults, as far as the members do the same
-// between them, as they nearly do in virtual time. Without it each cluster has a
-// seed of its own, which a test that fails is told.
+// WithSeed sets the seed for random faults: which messages are dropped, duplicated or delayed, how
+// long disk writes take, and what survives a power failure. The same seed produces the same faults
+// as long as the members behave the same, which they mostly do in virtual time. By default, each
+// cluster has a random seed, which is printed if the test fails.
 func WithSeed(seed uint64) Option {
 	return func(c *Cluster) { c.seed = seed }
 }

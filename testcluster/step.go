@@ -19,8 +19,9 @@ const (
 
 var errDead = errors.New("testcluster: this process was killed, or has exited")
 
-// Step marks a place where a fault hurts. Call it first in each method of a fake store, before
-// that locks a mutex, or in a hook of a real store's client. For SQL, use [Process.OpenDB] instead.
+// Step marks an operation at which [Explore] may inject a fault. Call it first in each method of a
+// fake store, before the method locks a mutex, or in a hook of a real store's client. For SQL, use
+// [Process.OpenDB] instead.
 //
 //	if err := testcluster.Step(ctx); err != nil {
 //		return err
@@ -28,14 +29,15 @@ var errDead = errors.New("testcluster: this process was killed, or has exited")
 //
 // Explore injects faults just before and just after the operation that follows. Step takes 1 to
 // 20 ms of virtual time, and blocks while its process is paused. It returns an error if the process
-// was killed or has exited. It ignores the end of ctx, as a request does that is already on its way.
+// was killed or has exited. It ignores the cancellation of ctx, like a request that is already in
+// flight.
 //
 // After a pause, Step returns just before the process notices that it has lost its locks. So the
 // delayed operation happens even if the store checks ctx. A deadline of ctx does pass during a
 // pause: if the service sets one, give the store context.WithoutCancel(ctx).
 //
-// ctx must derive from the context of a process, or of an HTTP or gRPC request to its Listener. With
-// any other, and so outside of Explore, Step returns nil at once; see [Strict].
+// ctx must derive from the context of a process, or of an HTTP or gRPC request to its Listener.
+// With any other context, and therefore outside of Explore, Step returns nil at once; see [Strict].
 func Step(ctx context.Context) error {
 	p := processOf(ctx)
 	if p == nil {

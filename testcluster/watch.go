@@ -71,37 +71,39 @@ func (c *Client) watched() client.Client {
 // inside is a client behind its watch.
 type inside struct{ *Client }
 
-// Acquire sends a withdrawal when ctx ends first, as a client on a machine of its
-// own does: its member's withdrawal dies with that member.
+// Acquire implements [client.Client]. If ctx is done first, it withdraws the request as a remote
+// client does, so that the withdrawal survives a crash of the member.
 func (c *Client) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return c.watched().Acquire(ctx, req)
 }
 
-// Release counts as done, when it is repeated, if the grant is over by then.
+// Release implements [client.Client]. A retry succeeds if the grant has already ended.
 func (c *Client) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	return c.watched().Release(ctx, req)
 }
 
+// Renew implements [client.Client].
 func (c *Client) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	return c.watched().Renew(ctx, req)
 }
 
+// GetLockInfo implements [client.Client].
 func (c *Client) GetLockInfo(ctx context.Context, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	return c.watched().GetLockInfo(ctx, req)
 }
 
-// GetLocks is not recorded: what listings show takes more than all else together.
+// GetLocks implements [client.Client]. Its results are too large to be recorded for the history
+// check.
 func (c *Client) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	return inside{c}.GetLocks(ctx, req)
 }
 
-// EnqueueWaiter counts as done, when it is repeated, if the client has the lock
-// by then.
+// EnqueueWaiter implements [client.Client]. A retry succeeds if the client already holds the lock.
 func (c *Client) EnqueueWaiter(ctx context.Context, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
 	return c.watched().EnqueueWaiter(ctx, req)
 }
 
-// CancelWait counts as done, when it is repeated, if nobody waits by then.
+// CancelWait implements [client.Client]. A retry succeeds if the waiter has already left the queue.
 func (c *Client) CancelWait(ctx context.Context, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
 	return c.watched().CancelWait(ctx, req)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/operator"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
@@ -125,11 +126,11 @@ func (v *clusterView) print(out io.Writer) error {
 	rows := [][]string{{"INSTANCE", "ROLE", "VERSION", "STATE"}}
 	for _, i := range v.Instances {
 		state := strings.Join(append([]string{cmp.Or(i.Problem, "serving")}, i.Warnings...), "; ")
-		rows = append(rows, []string{i.Name, view.OrDash(i.Role), view.OrDash(i.Version), state})
+		rows = append(rows, []string{i.Name, view.OrDash(i.Role), view.OrDash(i.Version), autopilot.Reword(state)})
 	}
 	lines := []string{""}
 	for _, problem := range v.Problems {
-		lines = append(lines, "PROBLEM: "+view.Harmless(problem))
+		lines = append(lines, "PROBLEM: "+view.Harmless(autopilot.Reword(problem)))
 	}
 	switch {
 	case v.Leader == "" || v.Voters == 0:

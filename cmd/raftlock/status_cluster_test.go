@@ -62,7 +62,7 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 
 	// Only a leader asks an address again that was too slow for the first question.
 	noError(t, founders[other].Close())
-	awaitClusterStatus(t, 1, "PROBLEM: the addresses behind Join lead to two clusters", with, "--endpoints", open(other, first, other).PeerAddr())
+	awaitClusterStatus(t, 1, "PROBLEM: split brain: the addresses in Join belong to two clusters", with, "--endpoints", open(other, first, other).PeerAddr())
 }
 
 func TestClusterStatusOfFixedMembers(t *testing.T) {

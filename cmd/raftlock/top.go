@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 )
@@ -103,7 +104,7 @@ func redraw(text string, width, height int) string {
 func printView(out io.Writer, v overview.View) error {
 	text := []string{v.Summary}
 	for _, f := range v.Findings {
-		text = append(text, "  ! "+printable(f.Text))
+		text = append(text, "  ! "+printable(autopilot.Reword(f.Text)))
 	}
 	source := "As seen by " + view.OrDash(printable(v.Member))
 	if !v.CountsHidden {

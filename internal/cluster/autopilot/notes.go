@@ -26,3 +26,20 @@ func TellsOfChange(note string) bool {
 	atRest := slices.ContainsFunc(resting, func(r Reason) bool { return strings.HasSuffix(note, Step{Reason: r}.Why()) })
 	return strings.HasPrefix(note, ChangeText) && !atRest
 }
+
+// Reword puts the notes in a status text into the manual's terms. Use it only for display:
+// other builds parse the originals, and JSON and audit records contain them.
+func Reword(text string) string {
+	text = strings.ReplaceAll(text, TwoClustersText, "split brain: the addresses in Join belong to two clusters")
+	before, why, found := strings.Cut(text, ChangeText)
+	if !found {
+		return text
+	}
+	return before + strings.NewReplacer(
+		ChangeText, "membership change pending: ",
+		Step{Reason: Silent}.Why(), "is unreachable",
+		Step{Reason: Resigned}.Why(), "is shutting down, and has ephemeral storage",
+		Step{Reason: Closing}.Why(), "is shutting down",
+		Step{Reason: Ephemeral}.Why(), "has ephemeral storage",
+	).Replace(ChangeText+why)
+}

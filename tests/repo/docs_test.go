@@ -191,7 +191,7 @@ func TestMentions(t *testing.T) {
 func productStrings(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder
-	for _, dir := range goDirs(t) {
+	for _, dir := range append(goDirs(t), "schedule/gocronlock") {
 		names, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
 			t.Fatal(err)
@@ -216,18 +216,21 @@ func productStrings(t *testing.T) string {
 var (
 	quotedCell = regexp.MustCompile("(?m)^\\| (`.*?) \\|")
 	quotedText = regexp.MustCompile("`([^`]+)`")
+	quotedLog  = regexp.MustCompile("\\blogs? (?:[a-z]+ )*(`[^`]+`(?: or `[^`]+`)*)")
 )
 
 // TestTroubleshootingMentions checks that the code has each error and log line in the
-// first column of docs/guides/troubleshooting.md. An ellipsis stands for a part that varies.
+// first column of docs/guides/troubleshooting.md, and each that its prose says is logged.
+// An ellipsis stands for a part that varies.
 func TestTroubleshootingMentions(t *testing.T) {
 	t.Chdir(moduleRoot)
 	literals := productStrings(t)
-	cells := quotedCell.FindAllStringSubmatch(readText(t, "docs/guides/troubleshooting.md"), -1)
-	if len(cells) == 0 {
+	page := readText(t, "docs/guides/troubleshooting.md")
+	cells, logged := quotedCell.FindAllStringSubmatch(page, -1), quotedLog.FindAllStringSubmatch(page, -1)
+	if len(cells) == 0 || len(logged) == 0 {
 		t.Fatal("docs/guides/troubleshooting.md quotes nothing")
 	}
-	for _, cell := range cells {
+	for _, cell := range append(cells, logged...) {
 		for _, quote := range quotedText.FindAllStringSubmatch(cell[1], -1) {
 			for part := range strings.SplitSeq(quote[1], "…") {
 				if !strings.Contains(literals, strings.TrimSpace(part)) {

@@ -35,6 +35,7 @@ func TestLiveRecoveryKeepsLocksAndOldVotersBecomeClients(t *testing.T) {
 		time.Sleep(time.Second)
 		d.Kill(voters[:2]...)
 		wantWaiting(t, at, "recover --live")
+		wantWaiting(t, at, "restore the quorum")
 		wantRefusal(t, at.Recover(t.Context(), pause, false, voters[0]), "--gone "+voters[1].Name())
 
 		begun := time.Now()

@@ -38,7 +38,7 @@ func (r round) refuseLeader() error {
 	if first.Answer.Leader == "" {
 		return nil
 	}
-	does := "hears a leader"
+	does := "is connected to a leader"
 	if leads(first.Answer) {
 		does = "is the leader"
 	}

@@ -145,7 +145,7 @@ func refusalOr(err error, res *AcquireResult) error {
 	case res != nil && res.Error != nil:
 		return NewClientError("Acquire", ErrorFromCode(res.Error.Code), res.Error.Code, res.Error.Details)
 	case res != nil && res.Acquired: // without the token it is of no use
-		return NewClientError("Acquire", fmt.Errorf("%w: the answer has no lock: %w", ErrUnavailable, ErrOutcomeUnknown), pb.ErrorCode_UNAVAILABLE, nil)
+		return NewClientError("Acquire", fmt.Errorf("%w: the response contains no lock: %w", ErrUnavailable, ErrOutcomeUnknown), pb.ErrorCode_UNAVAILABLE, nil)
 	}
 	return NewClientError("Acquire", ErrLockHeld, pb.ErrorCode_LOCK_HELD, nil)
 }

@@ -177,7 +177,7 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	case c == nil:
 		return nil, badArgument("Hold", "client", nil, "must not be nil")
 	case len(o.and) > 0 && o.req.Limit != 0:
-		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot go with And: the locks of a set are held alone")
+		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot be combined with And, which takes only exclusive locks")
 	case o.req.ClientID == "":
 		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], clientenv.Instance(c))
 	}

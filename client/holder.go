@@ -26,9 +26,9 @@ const (
 )
 
 var (
-	errExpired  = fmt.Errorf("%w: its time was over before it was renewed", ErrLockLost)
-	errReleased = fmt.Errorf("%w: it has released the lock", ErrNotLockOwner)
-	errNoEnd    = fmt.Errorf("%w: the answer does not tell the new end: %w", ErrUnavailable, ErrOutcomeUnknown)
+	errExpired  = fmt.Errorf("%w: lease expired before renewal", ErrLockLost)
+	errReleased = fmt.Errorf("%w: the lock was already released", ErrNotLockOwner)
+	errNoEnd    = fmt.Errorf("%w: the response has no new expiry time: %w", ErrUnavailable, ErrOutcomeUnknown)
 )
 
 // holder drives the lease.State of one grant, for everything here that holds a lock. It makes the

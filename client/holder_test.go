@@ -500,7 +500,7 @@ func TestLossTellsWhyRenewalsFailed(t *testing.T) {
 		cause := (<-ended).cause
 		is(t, "the cause", cause, client.ErrLockLost)
 		isNot(t, "the cause", cause, client.ErrPermissionDenied)
-		equal(t, "the cause", cause.Error(), fmt.Sprintf("%v: its time was over before it was renewed; the last renewal failed: %v",
+		equal(t, "the cause", cause.Error(), fmt.Sprintf("%v: lease expired before renewal; the last renewal failed: %v",
 			client.ErrLockLost, client.ErrPermissionDenied))
 	})
 }

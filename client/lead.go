@@ -50,7 +50,7 @@ func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx contex
 	case fn == nil:
 		return badArgument("Lead", "fn", nil, "must not be nil")
 	case o.req.Limit != 0:
-		return badArgument("Lead", "limit", o.req.Limit, "cannot go with Lead: one instance leads, without Shared or Permits")
+		return badArgument("Lead", "limit", o.req.Limit, "cannot be combined with Lead, which needs an exclusive lock; remove Shared or Permits")
 	case !o.req.Wait || o.req.WaitTimeout != 0:
 		return badArgument("Lead", "wait", o.req.WaitTimeout, "Lead waits until its context ends; use Do with NoWait or WithWait")
 	}
@@ -133,9 +133,9 @@ func (c *candidate) warn(ctx context.Context, err error) {
 		return
 	}
 	c.warned = now
-	message := "the cluster did not grant the lock; this instance does not lead, and tries again"
+	message := "the cluster did not grant the lock; this instance stays on standby and keeps retrying"
 	if isTransient(err) || errors.Is(err, ErrTimeout) {
-		message = "cannot reach the cluster; this instance does not lead, and tries again"
+		message = "cannot reach the cluster; this instance stays on standby and keeps retrying"
 	}
 	c.log.Logger().WarnContext(ctx, message, "lock", c.options.req.LockID, "error", err)
 }

@@ -66,11 +66,11 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 	case fn == nil:
 		return false, badArgument("Once", "fn", nil, "must not be nil")
 	case o.req.Limit != 0:
-		return false, badArgument("Once", "limit", o.req.Limit, "cannot go with Once: a job runs on one instance, without Shared or Permits")
+		return false, badArgument("Once", "limit", o.req.Limit, "cannot be combined with Once, which needs an exclusive lock; remove Shared or Permits")
 	case period < shortestPeriod:
 		return false, badArgument("Once", "period", period, "must be at least 1s")
 	case len(o.req.Metadata) >= input.MaxEntries:
-		return false, badArgument("Once", "metadata", len(o.req.Metadata), "must leave room for one entry of Once")
+		return false, badArgument("Once", "metadata", len(o.req.Metadata), "has too many entries: Once needs to add one")
 	case slices.Contains(o.and, name+doneSuffix):
 		return false, badArgument("Once", "and", name+doneSuffix, "must not be the lock that records the job's success: Once takes that itself")
 	}
@@ -285,7 +285,7 @@ func (j *job) recordOnce(ctx context.Context, h *Held, start clock.Mark) error {
 	if err != nil || isDoneAt(record, end) || record.Version == late.Version { // the record of another identity stays
 		return err
 	}
-	return fmt.Errorf("another late record has arrived: %w", ErrLockHeld)
+	return fmt.Errorf("a delayed success record of an earlier run is in the way: %w", ErrLockHeld)
 }
 
 // acquireDone sends no RequestID: a call with one would be withdrawn when it times out.
@@ -321,7 +321,7 @@ func (j *job) renewDone(ctx context.Context, start clock.Mark) (*LockInfo, error
 		}
 	}
 	if err == nil && (record.OwnerID == "" || record.Version != seen.Version) { // a new one needs a renewal, too
-		return nil, fmt.Errorf("the record of another instance has just ended: %w", ErrLockNotFound)
+		return nil, fmt.Errorf("the success record of another instance has just expired or was released: %w", ErrLockNotFound)
 	}
 	return record, err
 }

@@ -117,7 +117,7 @@ func (c *remote) page(ctx context.Context, req *GetLocksRequest, continues bool)
 // pagesRepeat is the failure of a listing that would never end: whoever serves it
 // does not know StartAfter.
 func pagesRepeat() *failure.Failure {
-	return failure.Explained(pb.ErrorCode_INTERNAL_ERROR, failure.OutcomeNotProposed, "the pages of the list do not follow on each other")
+	return failure.Explained(pb.ErrorCode_INTERNAL_ERROR, failure.OutcomeNotProposed, "the listing repeats a page: the server or a wrapper ignores StartAfter")
 }
 
 // GetStatus asks the first of the configured members that it can reach: a tool

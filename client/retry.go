@@ -55,5 +55,5 @@ func (p *RetryPolicy) check(field func(ok bool, name string, value any, message 
 	field(p.InitialBackoff >= 0, "RetryPolicy.InitialBackoff", p.InitialBackoff, "must not be negative")
 	field(p.MaxBackoff >= 0, "RetryPolicy.MaxBackoff", p.MaxBackoff, "must not be negative")
 	field(p.BackoffMultiplier >= 0 && !math.IsInf(p.BackoffMultiplier, 1), "RetryPolicy.BackoffMultiplier", p.BackoffMultiplier, "must be a number that is not negative")
-	field(p.JitterFactor >= 0 && p.JitterFactor <= 1, "RetryPolicy.JitterFactor", p.JitterFactor, "must be within 0 and 1")
+	field(p.JitterFactor >= 0 && p.JitterFactor <= 1, "RetryPolicy.JitterFactor", p.JitterFactor, "must be between 0 and 1")
 }

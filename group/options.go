@@ -133,7 +133,7 @@ func (p *participant) checkOptions() error {
 	case fault != nil:
 		return invalid("WithID: %s", fault.Why)
 	case len(p.self.Metadata) > grouprecord.MaxEntries:
-		return invalid("WithMetadata: %d entries are more than %d", len(p.self.Metadata), grouprecord.MaxEntries)
+		return invalid("WithMetadata: %d entries exceed the limit of %d", len(p.self.Metadata), grouprecord.MaxEntries)
 	case p.place == nil:
 		return invalid("WithPlacement: the function is nil")
 	case p.sticky != nil && *p.sticky < 0:
@@ -145,7 +145,7 @@ func (p *participant) checkOptions() error {
 	case p.capacity != nil && *p.capacity < 1:
 		return invalid("WithCapacity: the capacity is %d, must be at least 1", *p.capacity)
 	case p.preference != nil && p.preference.after < 0:
-		return invalid("WithPreference: the time is negative")
+		return invalid("WithPreference: the duration is negative")
 	}
 	return nil
 }
@@ -160,7 +160,7 @@ func (p *participant) report(item string, err error) {
 		p.onError(item, err)
 		return
 	}
-	p.warnings.Warn(p.logs.Logger(), p.clock.Now(), "something has failed in a group", "group", p.group, "item", item, "error", err)
+	p.warnings.Warn(p.logs.Logger(), p.clock.Now(), "group work failed", "group", p.group, "item", item, "error", err)
 }
 
 // isPermanent reports whether the same call would fail in the same way again.

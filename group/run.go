@@ -32,7 +32,7 @@ var (
 	ErrStuck = errors.New("group: the work does not stop")
 
 	// errReturned is reported for work that has returned nil before its context ended.
-	errReturned = errors.New("the work has returned, although its context has not ended")
+	errReturned = errors.New("work ended early without an error; it must run until its context is cancelled")
 )
 
 // phase is how far a run has come. It only grows.
@@ -198,11 +198,11 @@ func (s *spreader) runWork(held context.Context, r *run, token int64) {
 		r.ran, r.failed = s.clock.Now().Sub(begun), held.Err() == nil
 		switch p := recover(); {
 		case p != nil:
-			s.report(r.item, fmt.Errorf("the work has panicked: %v\n%s", p, debug.Stack()))
+			s.report(r.item, fmt.Errorf("work panicked: %v\n%s", p, debug.Stack()))
 		case r.failed:
 			s.report(r.item, cmp.Or(err, errReturned))
 		case err != nil && !onlyEchoes(held, err):
-			s.report(r.item, fmt.Errorf("the work has failed while it stopped: %w", err))
+			s.report(r.item, fmt.Errorf("work failed while stopping: %w", err))
 		}
 	}()
 	err = s.work(held, r.item, token)
@@ -230,7 +230,7 @@ func (s *spreader) supervise(held, unfinished context.Context, r *run) {
 	s.log.stopped(cause)
 	if s.clock.Sleep(unfinished, stuckAfter) {
 		r.advance(stuck)
-		s.report(r.item, fmt.Errorf("%w: it was told to %v ago (%v)", ErrStuck, stuckAfter, cause))
+		s.report(r.item, fmt.Errorf("%w: its context was cancelled %v ago (%v); restart the process to free the item", ErrStuck, stuckAfter, cause))
 	}
 }
 

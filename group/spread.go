@@ -75,7 +75,7 @@ func checkItem(group, item string) error {
 func cleanItems(group string, items []string) ([]string, error) {
 	items = slices.Compact(slices.Sorted(slices.Values(items)))
 	if len(items) > MaxItems {
-		return nil, invalid("%d items are more than %d: spread partitions of them", len(items), MaxItems)
+		return nil, invalid("%d items exceed the limit of %d: group them into partitions, and spread those", len(items), MaxItems)
 	}
 	for _, item := range items {
 		if err := checkItem(group, item); err != nil {

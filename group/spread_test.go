@@ -102,9 +102,9 @@ func TestItemThatHangsStaysAndHoldsUpNoOther(t *testing.T) {
 func TestWorkThatEndsStartsAgainAfterAGrowingPause(t *testing.T) {
 	for report, end := range map[string]func() error{
 		"no disk":      func() error { return errors.New("no disk") },
-		"has returned": func() error { return nil },
+		"ended early":  func() error { return nil },
 		"panicked: oh": func() error { panic("oh") },
-		"the work has": func() error { runtime.Goexit(); return nil },
+		"work ended":   func() error { runtime.Goexit(); return nil },
 	} {
 		inCluster(t, func(f *fixture) {
 			var times []time.Time

@@ -43,7 +43,9 @@ type request struct {
 // panicError carries a panic of the client's wrapper to a caller, whose program may recover from it.
 type panicError struct{ value any }
 
-func (p panicError) Error() string { return fmt.Sprintf("the client has not returned: %v", p.value) }
+func (p panicError) Error() string {
+	return fmt.Sprintf("the client panicked or called runtime.Goexit: %v", p.value)
+}
 
 // ask starts a request for a queue that needs one. It needs the mutex.
 func (s *Set) ask(e *entry, q *queue) {

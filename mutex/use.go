@@ -14,7 +14,7 @@ import (
 )
 
 // errLeft is the cause of a holder's context after its use, as after client.Do.
-var errLeft = fmt.Errorf("%w: it has left the mutex", client.ErrNotLockOwner)
+var errLeft = fmt.Errorf("%w: the mutex was already unlocked", client.ErrNotLockOwner)
 
 // way is how a caller comes in.
 type way uint8

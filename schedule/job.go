@@ -96,7 +96,7 @@ func (j *job) validate() error {
 	case j.fn == nil:
 		return errors.New("the function must not be nil")
 	case j.drain < 0:
-		return errors.New("the time of WithDrain must not be negative")
+		return errors.New("the duration of WithDrain must not be negative")
 	case j.maxAttempts < 0:
 		return errors.New("the limit of WithMaxAttempts must not be negative")
 	case j.catchUp < Newest || j.catchUp > None:
@@ -259,9 +259,9 @@ func (j *job) report(due time.Time, err error) {
 		}
 		log.Warn("a run of a scheduled job has failed", "job", j.name, "due", due, "error", err)
 	case errors.Is(err, ErrClock):
-		log.Warn("a wrong clock delays a scheduled job", "job", j.name, "error", err)
+		log.Warn("clock skew delays a scheduled job", "job", j.name, "error", err)
 	default:
-		log.Warn("cannot use the record of a scheduled job; trying again", "job", j.name, "error", err)
+		log.Warn("cannot read or write the record of a scheduled job; retrying", "job", j.name, "error", err)
 	}
 }
 

@@ -64,7 +64,7 @@ func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	repeated := l.noteTick(key)
 	held, err := l.acquire(ctx, l.prefix+key, repeated)
 	if repeated {
-		log.Logger().Warn("a gocron job loses ticks", "job", key, "error", ErrRepeatedTick)
+		log.Logger().Warn("gocron tick skipped: the job was due twice within the locker's window", "job", key, "error", ErrRepeatedTick)
 	}
 	if err == nil {
 		return lock{held, key, log}, nil

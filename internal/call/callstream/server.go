@@ -133,7 +133,7 @@ func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan s
 		return err
 	}
 	s.Clock.SleepUnless(wire.Context(), penalty, leave)
-	return status.Errorf(codes.InvalidArgument, "the stream breaks a rule: %v", err)
+	return status.Errorf(codes.InvalidArgument, "stream protocol violation: %v", err)
 }
 
 func (x *session) end(why error) {

@@ -165,7 +165,7 @@ func (s *Stream) match(waited []int64, replies []Reply, calls []*Call) ([]*Call,
 		tag := replies[i].tag
 		found := s.slot(tag)
 		if found == nil || !found.used {
-			return calls, fmt.Errorf("the member answers call %d, which is not open", tag)
+			return calls, fmt.Errorf("the member responded to call %d, which is not in flight", tag)
 		}
 		if replies[i].Kind == queued {
 			if found.call != nil && !found.queued {

@@ -81,13 +81,13 @@ func RefusedChange(why string, code pb.ErrorCode, format string, args ...any) *F
 // PlaceRenewed ends a removal whose member is gone, while its name has a newer place. A
 // replacement may have come first. Or the removal was made, and the name was added again.
 func PlaceRenewed(name string) *Failure {
-	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q was replaced or added again meanwhile, and has a place", name).StillUnknown()
+	return RefusedChange(ChangeRenewed, pb.ErrorCode_UNAVAILABLE, "member %q was replaced or added again in the meantime, and is still a member", name).StillUnknown()
 }
 
 // PlaceGone ends a replacement whose name has no place any more. A removal may have come
 // first. Or the replacement was made, and the new place was removed.
 func PlaceGone(name string) *Failure {
-	return RefusedChange(ChangeGone, pb.ErrorCode_UNAVAILABLE, "member %q was removed meanwhile, and has no place", name).StillUnknown()
+	return RefusedChange(ChangeGone, pb.ErrorCode_UNAVAILABLE, "member %q was removed in the meantime, and is no longer a member", name).StillUnknown()
 }
 
 // AdditionOvertaken ends an addition that must not be repeated, or whose repeat was refused.

@@ -5,9 +5,12 @@ import (
 	"context"
 )
 
-// Bind is Context for one piece of work, such as a request. The result has the values and the
-// deadline of ctx. It ends with ctx, with the hold, and by cancel, which does not end the hold.
-// Call cancel when the work is over. ctx may itself be bound, to this hold or to another.
+// Bind returns a context for one piece of work under the hold, such as a request. The context has
+// the values and the deadline of ctx. It is cancelled when ctx ends, when the hold ends, or when
+// cancel is called. ctx may itself come from Bind, on this hold or another.
+//
+// Call cancel when the work is done. It takes the cause, which may be nil, and does not release the
+// lock.
 func (h *Held) Bind(ctx context.Context) (_ context.Context, cancel context.CancelCauseFunc) {
 	work, end := context.WithCancelCause(ctx)
 	hooks := make([]*list.Element, len(h.set))

@@ -8,15 +8,15 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// RaftLockClientBuilder collects the settings of a client and makes it. Each
-// With method changes the builder and returns it. A builder is for one
-// goroutine; each Build makes another client, which does not see later changes.
+// RaftLockClientBuilder configures and creates clients. Each With method modifies the builder and
+// returns it. Each Build method creates a new client, which is not affected by later changes. A
+// builder is not safe for concurrent use.
 type RaftLockClientBuilder struct {
 	config Config
 }
 
-// NewRaftLockClientBuilder returns a builder with the default settings and the
-// given endpoints, host:port each.
+// NewRaftLockClientBuilder returns a builder with the default settings. Each endpoint has the form
+// host:port.
 func NewRaftLockClientBuilder(endpoints []string) *RaftLockClientBuilder {
 	b := &RaftLockClientBuilder{config: DefaultClientConfig()}
 	return b.WithEndpoints(endpoints)
@@ -28,16 +28,15 @@ func (b *RaftLockClientBuilder) WithEndpoints(endpoints []string) *RaftLockClien
 	return b
 }
 
-// WithTimeouts sets Config.DialTimeout and Config.RequestTimeout. One that is
-// not positive stays as it was.
+// WithTimeouts sets Config.DialTimeout and Config.RequestTimeout. A zero or negative value leaves
+// that setting unchanged.
 func (b *RaftLockClientBuilder) WithTimeouts(dialTimeout, requestTimeout time.Duration) *RaftLockClientBuilder {
 	setPositive(&b.config.DialTimeout, dialTimeout)
 	setPositive(&b.config.RequestTimeout, requestTimeout)
 	return b
 }
 
-// WithKeepAlive sets Config.KeepAlive. A duration that is not positive stays as
-// it was.
+// WithKeepAlive sets Config.KeepAlive. A zero or negative duration leaves that setting unchanged.
 func (b *RaftLockClientBuilder) WithKeepAlive(time, timeout time.Duration, permitWithoutStream bool) *RaftLockClientBuilder {
 	setPositive(&b.config.KeepAlive.Time, time)
 	setPositive(&b.config.KeepAlive.Timeout, timeout)
@@ -45,17 +44,17 @@ func (b *RaftLockClientBuilder) WithKeepAlive(time, timeout time.Duration, permi
 	return b
 }
 
-// WithRetryPolicy replaces the retry policy. It is taken as written; the zero
-// policy is the default one.
+// WithRetryPolicy replaces the retry policy. The zero RetryPolicy selects the default policy. In
+// any other policy, zero fields stay zero.
 func (b *RaftLockClientBuilder) WithRetryPolicy(policy RetryPolicy) *RaftLockClientBuilder {
 	policy.RetryableErrors = slices.Clone(policy.RetryableErrors)
 	b.config.RetryPolicy = policy
 	return b
 }
 
-// WithRetryOptions sets how often and at which pace calls are repeated. With
-// maxRetries 0 none is. A negative one stays as it was, and so does any other value
-// that is not positive.
+// WithRetryOptions sets the number of retries and their backoff. A maxRetries of 0 disables
+// retries, and a negative one leaves the setting unchanged. The other arguments are ignored unless
+// they are positive.
 func (b *RaftLockClientBuilder) WithRetryOptions(maxRetries int, initialBackoff, maxBackoff time.Duration, multiplier float64) *RaftLockClientBuilder {
 	p := &b.config.RetryPolicy
 	if maxRetries >= 0 {
@@ -67,8 +66,7 @@ func (b *RaftLockClientBuilder) WithRetryOptions(maxRetries int, initialBackoff,
 	return b
 }
 
-// WithRetryableErrors sets the codes that a call is repeated on; without any,
-// none is.
+// WithRetryableErrors sets the error codes that cause a retry. With no codes, no call is retried.
 func (b *RaftLockClientBuilder) WithRetryableErrors(codes ...pb.ErrorCode) *RaftLockClientBuilder {
 	b.config.RetryPolicy.RetryableErrors = append([]pb.ErrorCode{}, codes...)
 	return b
@@ -80,20 +78,20 @@ func (b *RaftLockClientBuilder) WithMetrics(enabled bool) *RaftLockClientBuilder
 	return b
 }
 
-// WithMaxMessageSize sets Config.MaxMessageSize, in bytes. One that is not
-// positive stays as it was.
+// WithMaxMessageSize sets Config.MaxMessageSize, in bytes. A zero or negative size leaves the
+// setting unchanged.
 func (b *RaftLockClientBuilder) WithMaxMessageSize(size int) *RaftLockClientBuilder {
 	setPositive(&b.config.MaxMessageSize, size)
 	return b
 }
 
-// Build makes a client that takes locks; see Dial.
+// Build creates a [RaftLockClient]. See [Dial] for details.
 func (b *RaftLockClientBuilder) Build() (RaftLockClient, error) { return built[RaftLockClient](b) }
 
-// BuildAdmin makes a client that looks at members; see Dial.
+// BuildAdmin creates an [AdminClient]. See [Dial] for details.
 func (b *RaftLockClientBuilder) BuildAdmin() (AdminClient, error) { return built[AdminClient](b) }
 
-// BuildAdvanced makes a client that handles queues; see Dial.
+// BuildAdvanced creates an [AdvancedClient]. See [Dial] for details.
 func (b *RaftLockClientBuilder) BuildAdvanced() (AdvancedClient, error) {
 	return built[AdvancedClient](b)
 }

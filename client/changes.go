@@ -27,15 +27,18 @@ const (
 	pollInterval = time.Second
 )
 
-// Changes repeats a GetLocks, and yields each answer. Watch is simpler, but does not tell where a
-// list is complete. If the answer's Since is 0, it has all locks that match, and a missing one is
-// free. Otherwise it has those that were granted or freed since the answer before, perhaps none.
+// Changes calls GetLocks in a loop and yields each result. If a result's Since is 0, it is a full
+// list of the matching locks, and any lock that it omits is free. Otherwise it contains only the
+// locks that were granted or freed since the previous result, and may be empty. [Watch] is simpler,
+// but does not show where a full list ends.
 //
-// The filter may have a LockIDPattern only. req.After is where to begin; 0 begins with all locks.
-// req.Wait is how long each call waits for a change, 10 s by default. An outage may go unnoticed for 5 s more.
+// req.Filter may set only LockIDPattern. req.After is the revision to start from; 0 starts with a
+// full list. req.Wait is how long each call waits for a change, 10 s by default. Detecting an
+// outage can take 5 s longer than that.
 //
-// An error comes with a nil answer. The loop can go on: all locks come again, as they do when your
-// permissions change. It ends with ctx, or after an error that would repeat, such as ErrClientClosed.
+// Errors are yielded with a nil result, and the loop may continue. A full list follows after an
+// error, and when the caller's permissions change. The iteration stops when ctx ends, or after a
+// permanent error such as [ErrClientClosed].
 func Changes(ctx context.Context, c RaftLockClient, req GetLocksRequest) iter.Seq2[*GetLocksResult, error] {
 	return func(yield func(*GetLocksResult, error) bool) {
 		if c == nil {

@@ -2,143 +2,141 @@ package client
 
 import "context"
 
-// RaftLockClient takes, keeps and gives back locks, and looks at them.
+// RaftLockClient acquires, renews, releases and inspects locks. It is safe for concurrent use.
 //
-// All methods may be called from any number of goroutines. A context bounds
-// how long the caller waits; a command that is on its way when the context
-// ends may still be applied, and the error then is ErrOutcomeUnknown. Requests
-// are read during the call only and may be used again after it; results belong
-// to the caller.
+// A context limits how long the caller waits. If it ends while a request is in flight, the cluster
+// may still apply the request, and the error wraps [ErrOutcomeUnknown]. The caller may reuse a
+// request after the call returns, and owns the result.
 //
-// Any call may end with ErrInvalidArgument (a field is out of bounds; nothing
-// was changed), ErrLeaderUnavailable (no leader within the time that the call
-// has), ErrUnavailable (no member can be reached), ErrTimeout, ErrRateLimit
-// (the cluster is at a limit; try later) or ErrClientClosed. What else to
-// expect stands with each method.
+// In addition to the errors that each method lists, any call can fail with:
 //
-// If you wrap a client, never change the RequestID of an Acquire, or drop its context's values.
-// Otherwise a cancelled retry or copy can end a grant that is in use, and the lock gets two holders.
-// All copies of a call share one grant. So do not release or cancel that of a slower copy.
+//   - [ErrInvalidArgument] if a field is invalid. Nothing was changed.
+//   - [ErrLeaderUnavailable] if the cluster had no leader for the duration of the call.
+//   - [ErrUnavailable] if no member is reachable.
+//   - [ErrRateLimit] if the cluster has reached a limit. Retry later.
+//   - [ErrTimeout] or [ErrClientClosed].
+//
+// To wrap a client, embed it in your type, and do not reassign that field while the wrapper is in
+// use. A wrapper must not change the RequestID of an Acquire, or drop its context's values.
+// Otherwise cancelling a retry or duplicate can release a grant that is in use, and the lock gets
+// two holders. All duplicates of a call share one grant, so do not release or cancel the grant of
+// the slower one.
 type RaftLockClient interface {
-	// Acquire takes a lock for req.TTL.
+	// Acquire acquires a lock for req.TTL.
 	//
-	// With req.Wait false it answers at once: the grant, or ErrLockHeld with
-	// BackoffAdvice in the result. With req.Wait true it joins the queue and
-	// blocks until it is granted, until req.WaitTimeout has passed (ErrTimeout;
-	// the lock was not acquired), or until ctx ends. When ctx ends, a call with
-	// a RequestID is withdrawn: its wait ends, and so does a grant that won the
-	// race. A call without one may leave a grant behind, because another call
-	// of the same ClientID could be using it.
+	// If the lock is held and req.Wait is false, Acquire returns ErrLockHeld immediately, with
+	// BackoffAdvice in the result. If req.Wait is true, it waits in the lock's queue until the lock
+	// is granted, req.WaitTimeout passes, or ctx ends.
 	//
-	// The requester (ClientID and RequestID) that holds the lock already gets the same grant again, with
-	// the same Version; without a RequestID its end may move to later, never to
-	// sooner. Goroutines or processes that pass the same ClientID and no
-	// RequestID therefore share the lock and its token. They also share one wait, with one TTL and
-	// timeout. If such a call is cancelled, it can stay queued for 10 s after a leader change.
+	// When ctx ends, a call with a RequestID is withdrawn: it leaves the queue, and releases the
+	// lock if it was granted at the same moment. A call without a RequestID may leave the lock
+	// held, because another call with the same ClientID could be using it.
 	//
-	// Errors: ErrLockHeld; ErrWaitQueueFull; ErrNotWaiting (the wait was
-	// cancelled, or its turn came and went while it was cut off from the cluster:
-	// a call with a RequestID does not wait again after it had the lock);
-	// ErrInvalidTTL; ErrTimeout.
+	// If the same ClientID and RequestID already hold the lock, Acquire returns the existing grant,
+	// with the same Version. Without a RequestID, that may extend the grant, but never shortens it.
+	// So callers that pass the same ClientID and no RequestID share the lock and its fencing token.
+	// They also share one queue entry, with one TTL and timeout. If such a call is cancelled, it
+	// can stay queued for 10 s after a leader change.
+	//
+	// Acquire can also fail with ErrWaitQueueFull, ErrInvalidTTL, ErrTimeout if req.WaitTimeout
+	// passed without a grant, or ErrNotWaiting. ErrNotWaiting means that the wait was cancelled, or
+	// that the lock was granted and expired while the client was disconnected. A call with a
+	// RequestID does not queue again after that.
 	Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error)
 
-	// Release gives back the grant that req.Version names. If somebody waits,
-	// the first of the queue holds the lock from the same instant, and the
-	// result says so.
+	// Release releases the grant with the fencing token req.Version. If the lock has waiters, the
+	// first one gets it in the same step, and the result reports that.
 	//
-	// Errors: ErrNotLockOwner (another client has the lock, or nobody);
-	// ErrVersionMismatch (it is ours, under another grant); ErrLockNotFound.
-	// None of them needs a retry: the grant is over.
+	// It returns ErrNotLockOwner if the lock is free or held by another client, ErrVersionMismatch
+	// if the caller holds it with a different token, and ErrLockNotFound if the lock is unknown. In
+	// each case the grant has already ended, so there is no need to retry.
 	Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error)
 
-	// Renew lets the grant that req.Version names last for req.NewTTL from now.
-	// An end that is later already stays: a renewal never shortens, so that a
-	// late or repeated one does no harm. It never brings a lost lock back. It
-	// returns without an error only when a majority has it on disk.
+	// Renew extends the grant with the fencing token req.Version to req.NewTTL from now. It never
+	// shortens a grant, so a late or duplicate renewal is harmless, and it never restores a lost
+	// lock. It succeeds only after a quorum has written the renewal to disk.
 	//
-	// Errors: ErrNotLockOwner, ErrVersionMismatch and ErrLockNotFound (the lock
-	// is lost: stop the work); ErrInvalidTTL.
+	// ErrNotLockOwner, ErrVersionMismatch and ErrLockNotFound mean that the lock is lost, and the
+	// work must stop. Renew can also return ErrInvalidTTL.
 	Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error)
 
-	// GetLockInfo describes one lock as it stood at some moment during the call
-	// (the read is linearizable).
-	//
-	// Errors: ErrLockNotFound.
+	// GetLockInfo returns the state of one lock, or ErrLockNotFound. The read is linearizable: it
+	// shows the lock at some moment during the call.
 	GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*LockInfo, error)
 
-	// GetLocks lists the locks that a filter selects, ordered by LockID. With
-	// req.Limit 0 it gathers all of them, page by page: each page is a
-	// linearizable read, the list as a whole is not. A call with StartAfter or
-	// After waits out a rate limit, unless MaxRetries is 0.
+	// GetLocks lists the locks that match a filter, ordered by LockID. If req.Limit is 0, it
+	// fetches all pages. Each page is a linearizable read, but the list as a whole is not. A call
+	// with StartAfter or After waits and retries when it is rate limited, unless
+	// RetryPolicy.MaxRetries is 0.
 	GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, error)
 
-	// Close ends the client and returns nil, also the second time; later calls
-	// return ErrClientClosed. What becomes of calls that are under way is for
-	// the client to say: one in process lets them run on, until their contexts
-	// end; one over the network ends them with ErrClientClosed, and with
-	// ErrOutcomeUnknown if they may have been applied; see Dial. No lock is released: what is held lapses when its time is over.
+	// Close closes the client. It always returns nil, and later calls fail with ErrClientClosed. It
+	// does not release any locks: they expire after their TTL.
+	//
+	// An in-process client lets calls in flight continue until their contexts end. A remote client
+	// fails them with ErrClientClosed, and also with ErrOutcomeUnknown if they may have been
+	// applied. See Dial.
 	Close() error
 }
 
-// AdminClient looks at members and their raft group, for tools and dashboards.
+// AdminClient reports the status and health of members, for tools and dashboards. It is safe for
+// concurrent use.
 //
-// All methods may be called from any number of goroutines, and end with
-// ErrUnavailable, ErrTimeout or ErrClientClosed if no answer can be had.
+// A call that gets no response fails with [ErrUnavailable], [ErrTimeout] or [ErrClientClosed].
 type AdminClient interface {
-	// GetStatus describes the member that answers: its part in the raft group,
-	// counts over the table of locks, its health.
+	// GetStatus returns the raft state, lock statistics and health of the member that handles the
+	// call.
 	GetStatus(ctx context.Context, req *GetStatusRequest) (*ClusterStatus, error)
 
-	// Health says whether the member that answers can serve calls now. When it
-	// cannot, the status is HealthStatusNotServing and the error is
-	// ErrUnavailable.
+	// Health reports whether the member that handles the call can serve requests. If it cannot, the
+	// status is HealthStatusNotServing, and the error wraps ErrUnavailable.
 	Health(ctx context.Context, req *HealthRequest) (*HealthStatus, error)
 
-	// GetBackoffAdvice says how to pace attempts on a lock that is held by
-	// another. It knows every lock, also one that was never taken.
+	// GetBackoffAdvice returns the suggested backoff for retrying a held lock. It also works for a
+	// lock that was never acquired.
 	GetBackoffAdvice(ctx context.Context, req *BackoffAdviceRequest) (*BackoffAdvice, error)
 
-	// Close ends the client and returns nil, also the second time; see
-	// RaftLockClient.
+	// Close closes the client. It always returns nil. See RaftLockClient.
 	Close() error
 }
 
-// AdvancedClient handles queues by hand and adjusts the client itself. Most
-// programs want Acquire with Wait instead.
+// AdvancedClient gives direct access to wait queues, and to the client's own state. Most programs
+// should use Acquire with Wait instead.
 //
-// All methods may be called from any number of goroutines; those with a
-// context fail like the ones of RaftLockClient.
+// It is safe for concurrent use. Methods that take a context can return the errors listed at
+// [RaftLockClient].
 type AdvancedClient interface {
-	// EnqueueWaiter joins the queue of a lock as (ClientID, no RequestID) and
-	// returns at once with the place it got. A free lock is granted at once:
-	// Enqueued, Position 0. A later grant lasts for the cluster's default
-	// time-to-live; a plain Acquire of the same ClientID picks it up. Calling
-	// it again changes timeout and priority.
+	// EnqueueWaiter adds req.ClientID to a lock's queue, without a RequestID, and returns its queue
+	// position immediately. If the lock is free, it is granted at once, and the result has Enqueued
+	// set and Position 0. A later grant has the cluster's default TTL. To obtain the grant, call
+	// Acquire with the same ClientID and no RequestID. Calling EnqueueWaiter again updates the
+	// timeout and priority.
 	//
-	// If a plain Acquire of that ClientID waits already, the two share one wait. It keeps
-	// the TTL of the Acquire, and gets this timeout and priority. So the Acquire can time out early.
+	// If such an Acquire is already waiting, both calls share one queue entry. The entry keeps the
+	// TTL of the Acquire, and takes the new timeout and priority, so the Acquire can time out
+	// early.
 	//
-	// Over the network, an attempt that the client gave up can arrive after the
-	// call has succeeded. It can queue the caller again, also after a CancelWait.
+	// With a remote client, an abandoned attempt can arrive after the call has succeeded. It can
+	// queue the caller again, even after CancelWait.
 	//
-	// Errors: ErrLockHeld (the caller holds the lock itself); ErrWaitQueueFull.
+	// It returns ErrLockHeld if the caller already holds the lock, and ErrWaitQueueFull if the
+	// queue is full.
 	EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error)
 
-	// CancelWait leaves the queue of a lock. Every call that waits with the
-	// same requester ends with ErrNotWaiting. With req.RequestID it withdraws
-	// that one Acquire instead, and succeeds whatever it finds. A call without
-	// a RequestID that is disconnected just then can queue again.
+	// CancelWait removes the caller from a lock's queue. All calls that share that queue entry fail
+	// with ErrNotWaiting. If req.RequestID is set, CancelWait withdraws only that Acquire, and
+	// succeeds even if it is not waiting. An Acquire without a RequestID that is disconnected at
+	// that moment can queue again.
 	//
-	// Over the network, an attempt that the client gave up can arrive after the
-	// call has succeeded, and end a later wait. To prevent that, give each wait a
-	// Version of its own, and name it here.
+	// With a remote client, an abandoned attempt can arrive after the call has succeeded, and
+	// cancel a later wait. To prevent that, give each wait its own Version, and pass it here.
 	//
-	// Errors: ErrNotWaiting (the caller is not in the queue);
-	// ErrVersionMismatch (it is, with another Version).
+	// It returns ErrNotWaiting if the caller is not queued, and ErrVersionMismatch if it is queued
+	// with a different Version.
 	CancelWait(ctx context.Context, req *CancelWaitRequest) (*CancelWaitResult, error)
 
-	// GetLeaderAddress returns the leader's address for clients as last heard,
-	// or "" when none is known. It does not block.
+	// GetLeaderAddress returns the last known client address of the leader, or "" if it is unknown.
+	// It does not block.
 	GetLeaderAddress() string
 
 	// IsConnected reports whether a call could be sent now. It does not block.
@@ -148,18 +146,16 @@ type AdvancedClient interface {
 	// The policy is copied.
 	SetRetryPolicy(policy RetryPolicy)
 
-	// GetMetrics returns the counters of this client, or nil if it was made
-	// with EnableMetrics off.
+	// GetMetrics returns the client's metrics. It returns nil if Config.EnableMetrics is false, and
+	// for a client that calls its member in process.
 	GetMetrics() Metrics
 
-	// Close ends the client and returns nil, also the second time; see
-	// RaftLockClient.
+	// Close closes the client. It always returns nil. See RaftLockClient.
 	Close() error
 }
 
-// Client is everything a cluster answers to. Programs that accept a client
-// should ask for the smallest of the three interfaces that they need; code
-// that provides one gives a Client.
+// Client combines the three client interfaces. Functions that take a client should accept the
+// smallest interface that they need. Functions that create one should return a Client.
 type Client interface {
 	RaftLockClient
 	AdminClient

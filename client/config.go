@@ -22,81 +22,82 @@ const (
 	defaultMaxMessageSize   = 16 << 20
 )
 
-// Config holds the settings of a client that talks to a cluster over the
-// network. Only Endpoints is needed: zero durations and sizes mean the
-// default. DefaultClientConfig writes the defaults out.
+// Config configures a remote client. Only Endpoints is required. A zero duration or size selects
+// the default; see [DefaultClientConfig].
 type Config struct {
-	// Endpoints are addresses of members, host:port, in any order; at least
-	// one. A name with several addresses counts as several endpoints. If the cluster
-	// uses Join, give the name or addresses in Join: the client then learns of new voters.
-	// With fixed members, list all: the client finds the leader from any of them, but from
-	// none that it was not told of. Connections follow HTTPS_PROXY and NO_PROXY.
+	// Endpoints lists one or more member addresses as host:port, in any order. A name that resolves
+	// to several addresses counts as several endpoints. Connections respect HTTPS_PROXY and
+	// NO_PROXY.
+	//
+	// If the cluster uses Join, pass the same name or addresses as in Join, and the client
+	// discovers new voters. With fixed members, list all of them: any member can point the client
+	// to the leader, but the client asks only those that are listed.
 	Endpoints []string
 
-	// DialTimeout bounds one attempt to connect to one endpoint. Default 5 s.
-	// That includes the lookup of its name. A silent first name server alone takes 5 s.
-	// Too short, and a slow network looks dead; too long, and a dead member
-	// delays the first call.
+	// DialTimeout limits one attempt to connect to one endpoint, including the DNS lookup. The
+	// default is 5 s. Note that an unresponsive first name server alone takes 5 s. A short timeout
+	// fails on a slow network, and a long one lets a dead member delay the first call.
 	DialTimeout time.Duration
 
-	// RequestTimeout bounds a call over all its attempts, not counting the time
-	// that an Acquire waits in the queue. Default 30 s. A context that ends
-	// sooner comes first.
+	// RequestTimeout limits a call, including its retries, but not the time that an Acquire waits
+	// in the queue. The default is 30 s. An earlier context deadline takes precedence.
 	RequestTimeout time.Duration
 
-	// KeepAlive says when to ping an idle connection. If the struct is zero as
-	// a whole the default is used, otherwise it is taken as written.
+	// KeepAlive controls pings on idle connections. The zero value selects the defaults. If any
+	// field is set, the others are not filled in.
 	KeepAlive KeepAliveConfig
 
-	// RetryPolicy says when and how often a call is repeated. If the struct is
-	// zero as a whole the default is used, otherwise it is taken as written
-	// (MaxRetries 0 is then no retry).
+	// RetryPolicy controls how failed calls are retried. The zero value selects DefaultRetryPolicy.
+	// If any field is set, the others are not filled in, so a MaxRetries of 0 then disables
+	// retries.
 	RetryPolicy RetryPolicy
 
-	// EnableMetrics has the client count what it does. It is taken as written:
-	// off in a zero Config, on in DefaultClientConfig.
+	// EnableMetrics turns on the counters that GetMetrics returns. It is false in a zero Config,
+	// and true in DefaultClientConfig.
 	EnableMetrics bool
 
-	// MaxMessageSize bounds a message in either direction, in bytes. Default
-	// 16 MiB. Below 4 MiB a long list of locks may not fit.
+	// MaxMessageSize is the maximum size of a sent or received message, in bytes. The default is
+	// 16 MiB. With less than 4 MiB, a long list of locks may not fit.
 	MaxMessageSize int
 
-	// TLS secures the connections. Without it and without TLSFiles, the network
-	// in between can read and take over every lock.
+	// TLS secures the connections. If neither TLS nor TLSFiles is set, anyone on the network path
+	// can read and take over any lock.
 	TLS *tls.Config
 
-	// DialOptions are added, last, to the gRPC options of each connection: for
-	// credentials, interceptors, a dialer of one's own. An interceptor must pass
-	// on the context it is given, or one made from it: with another, a call that
-	// fails after it was sent is taken for one that never was.
+	// DialOptions are appended to the gRPC options of each connection, for example to add
+	// credentials, interceptors or a custom dialer. An interceptor must pass on its context, or one
+	// derived from it. Otherwise a call that fails after it was sent is mistaken for one that was
+	// never sent.
 	DialOptions []grpc.DialOption
 
-	// Logger gets the failures that no call returns: Lead and waiting holds log there that they
-	// cannot reach the cluster. It also gets TLSFiles that are renewed, broken, or
-	// about to expire. Nil is silent.
+	// Logger receives problems that no call returns: outages while Lead or Hold waits, lost locks,
+	// and failures of jobs and groups. It also reports TLSFiles that were renewed, are invalid, or
+	// expire soon. Each record has the attribute "process", with the host name. If Logger is nil,
+	// nothing is logged.
 	Logger *slog.Logger
 
-	// TLSFiles secures the connections with certificates that are read again when
-	// they change on disk. They replace those of TLS, which may be nil.
+	// TLSFiles secures the connections with certificate files, which are reloaded when they change.
+	// They override the certificates in TLS, which may be nil.
 	TLSFiles TLSFiles
 
-	// NoLookup passes the Endpoints to the dialer as they are. Set it if a dialer in
-	// DialOptions resolves them itself.
+	// NoLookup passes Endpoints to the dialer without resolving them. Set it if a dialer in
+	// DialOptions resolves names itself.
 	NoLookup bool
 
-	// Stream says whether Acquire, Release and Renew share one stream, which is
-	// much faster. By default they do, unless DialOptions is set. With DialOptions,
-	// set StreamOn if no unary interceptor has to see these calls. A call whose
-	// context has outgoing gRPC metadata is always a unary call.
+	// Stream controls whether Acquire, Release and Renew share one gRPC stream, which is much
+	// faster than unary calls. By default they do, unless DialOptions is set. In that case, choose
+	// StreamOn if no unary interceptor needs to see these calls. A call whose context has outgoing
+	// gRPC metadata is always unary.
 	//
-	// The client cannot see that a unary wait is queued if its member has gRPC interceptors or an
-	// older build, or if a proxy holds headers back. That wait counts as unanswered for 100 ms, or
-	// for 1 s behind such a proxy. So a crowd of waits queues more slowly than on the stream.
+	// Many simultaneous waiters can take longer to queue with unary calls. If the member has gRPC
+	// interceptors or runs an older version, the client cannot see that a call is queued, and
+	// counts it against its concurrency limit for 100 ms. Behind a proxy that buffers headers, that
+	// time is 1 s.
 	Stream StreamMode
 }
 
-// DefaultClientConfig returns the defaults, without endpoints. The caller may
-// change every part of it.
+// DefaultClientConfig returns the default configuration, which has no endpoints. The caller may
+// modify it.
 func DefaultClientConfig() Config {
 	return Config{
 		DialTimeout:    defaultDialTimeout,
@@ -112,20 +113,20 @@ func DefaultClientConfig() Config {
 	}
 }
 
-// KeepAliveConfig says how a client finds out that a quiet connection is dead.
+// KeepAliveConfig controls how a client detects that an idle connection is dead.
 type KeepAliveConfig struct {
-	// Time is how long a connection may be quiet before the client pings.
-	// Default 30 s. A member closes connections that ping more often than
-	// every 5 s, and gRPC raises anything below 10 s to 10 s.
+	// Time is how long a connection may be idle before the client sends a ping. The default is
+	// 30 s, and gRPC raises any value below 10 s to 10 s. Members close connections that ping more
+	// often than every 5 s.
 	Time time.Duration
 
-	// Timeout is how long the answer to a ping may take before the connection
-	// counts as dead. Default 5 s. Too short, and a stall of the network costs
-	// the connection.
+	// Timeout is how long the client waits for the response to a ping before it closes the
+	// connection. The default is 5 s. With a short timeout, a brief network stall drops the
+	// connection.
 	Timeout time.Duration
 
-	// PermitWithoutStream pings also when no call is under way, so that the
-	// first call after a pause does not meet a dead connection. Default true.
+	// PermitWithoutStream enables pings while no call is in flight, so that the first call after an
+	// idle period does not use a dead connection. The default is true.
 	PermitWithoutStream bool
 }
 

@@ -10,39 +10,37 @@ import (
 	"github.com/raftlock/raftlock/internal/base/logname"
 )
 
-// Dial returns a client of the cluster whose members listen at cfg.Endpoints. It
-// only reads cfg.TLSFiles. The first call connects, to all endpoints at once, so members
-// that are down when a program starts do not keep it from starting.
+// Dial returns a client for the cluster at cfg.Endpoints. It loads cfg.TLSFiles, but does not
+// connect, so it succeeds even if members are down. The first call connects to all endpoints in
+// parallel.
 //
-// The client sends calls to the leader as soon as an answer has named it, and to
-// any other member that it can reach before that and in between: members pass
-// calls on. What fails on the way is repeated as cfg.RetryPolicy says, under one
-// ClientID and RequestID, so that a repeat never takes a second grant. Renewals, releases and
-// withdrawals do not queue behind other calls. Once a member has answered, Acquire,
-// Release, Renew and withdrawals share one stream to it: see Config.Stream. A client has about 16 000 calls
-// open at a member. If waits take these places at all of its endpoints, further acquires and
-// reads wait too.
+// The client sends calls to the leader. While it knows no leader, it uses any reachable member,
+// which forwards them. Failed calls are retried according to cfg.RetryPolicy, with the same
+// ClientID and RequestID, so a retry never acquires a second grant. Do not let a proxy or
+// interceptor retry calls: a duplicate Acquire that arrives after the release takes the lock again
+// for one TTL.
 //
-// The client pings its member after a call has been unanswered for 1 s. If the ping gets no answer
-// for another second, it moves its calls to another member, or to a new connection to the same
-// address. It tries that again every 2 s.
+// After a member's first response, Acquire, Release, Renew and withdrawals share one stream to it;
+// see Config.Stream. A client can have about 16 000 calls open at each member. If waiters reach
+// that limit at all endpoints, further acquires and reads wait too. Renewals, releases and
+// withdrawals never queue behind other calls.
 //
-// If the cluster uses Join, the client also keeps one call open that tells it the voters' addresses.
-// So it follows a rollout while DNS is out of date.
+// If a call gets no response for 1 s, the client pings the member. If the ping gets no response for
+// another second, the client moves its calls to another member, or reconnects to the same address.
+// It repeats that every 2 s.
 //
-// Let no proxy or interceptor repeat calls. A copy of an Acquire that arrives after the
-// release takes the lock again, for one TTL.
+// If the cluster uses Join, the client also watches the voters' addresses with one open call, so it
+// can follow a rollout while DNS is out of date.
 //
-// The first cluster that answers is the one that the client stays with: a member
-// of another one refuses its calls, and the error names both. To work with a new
-// cluster at the old addresses, call Dial again: see ErrClusterReplaced.
+// A client is bound to the first cluster that responds. Members of any other cluster reject its
+// calls, with an error that names both clusters. To use a new cluster at the same addresses, call
+// Dial again; see [ErrClusterReplaced].
 //
-// Close ends the calls that are under way, with ErrClientClosed, withdraws those
-// that may have been applied and carry a RequestID, closes the connections and
-// returns within about three seconds.
+// Close fails the calls in flight with [ErrClientClosed], withdraws those that have a RequestID and
+// may have been applied, and closes the connections. It returns within about three seconds.
 //
-// Errors: ErrInvalidArgument, around a *ValidationError for every field that is
-// out of bounds, or around what is wrong with TLS, TLSFiles or DialOptions.
+// If cfg is invalid, the error wraps [ErrInvalidArgument]. It also wraps a [*ValidationError] for
+// each invalid field, or the underlying error for TLS, TLSFiles or DialOptions.
 func Dial(cfg Config) (Client, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
@@ -67,11 +65,11 @@ func Dial(cfg Config) (Client, error) {
 	return c, nil
 }
 
-// NewRaftLockClient is Dial for a program that takes locks.
+// NewRaftLockClient is like [Dial], but returns a [RaftLockClient].
 func NewRaftLockClient(config Config) (RaftLockClient, error) { return Dial(config) }
 
-// NewAdminClient is Dial for a program that looks at members.
+// NewAdminClient is like [Dial], but returns an [AdminClient].
 func NewAdminClient(config Config) (AdminClient, error) { return Dial(config) }
 
-// NewAdvancedClient is Dial for a program that handles queues by hand.
+// NewAdvancedClient is like [Dial], but returns an [AdvancedClient].
 func NewAdvancedClient(config Config) (AdvancedClient, error) { return Dial(config) }

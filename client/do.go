@@ -11,21 +11,21 @@ import (
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
-// Do calls fn while it holds a lock. It waits in the lock's queue, and renews the lock in
-// the background. It releases the lock when fn returns, panics or ends its goroutine. The
-// options are those of Hold.
+// Do acquires a lock, calls fn, and releases the lock when fn returns, panics or calls
+// runtime.Goexit. It waits in the lock's queue, and renews the lock in the background. It takes the
+// same options as [Hold].
 //
-// fn must stop when its context ends. That happens when ctx ends: Do then keeps the lock
-// until fn has returned. It also happens when the lock is lost, before another holder can
-// get it. The context's cause is then ErrLockLost. Send the token with every read and write
+// fn must stop when its context is cancelled. That happens in two cases. If ctx ends, Do keeps the
+// lock until fn returns. If the lock is lost, the context is cancelled before another holder can
+// get the lock, and its cause wraps [ErrLockLost]. Pass the fencing token with every read and write
 // that the lock protects.
 //
-// The deadline of ctx covers the wait and fn. So add a WithWait that leaves fn enough time.
+// The deadline of ctx covers both the wait and fn, so use [WithWait] to leave fn enough time.
 //
-// Do returns fn's error. If it has noticed that the lock was lost, it joins ErrLockLost to
-// that. A paused machine may not notice, so also check for your store's refusal of the token.
-// If Do does not get the lock, it does not call fn, and returns the error of Hold. A failed
-// release takes up to 5 s, and is no error. It goes on in the background; see Held.Release.
+// Do returns fn's error, joined with ErrLockLost if it detected that the lock was lost. A frozen
+// machine may not detect that, so also check whether your store rejected the token. If Do cannot
+// acquire the lock, it returns the error of Hold without calling fn. A failed release delays Do by
+// up to 5 s, but is not returned as an error. It is retried in the background; see [Held.Release].
 func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	if fn == nil {
 		return badArgument("Do", "fn", nil, "must not be nil")
@@ -37,17 +37,16 @@ func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx contex
 	return withLoss(workUnder(ctx, h, fn))
 }
 
-// DoWithLock tries once to take a lock for ttl (zero means the cluster's
-// default), calls fn if it was free, and gives it back when fn has returned,
-// panicked, or ended its goroutine. It does not renew: fn's context ends with
-// the TTL, with a cause around ErrLockLost, before the cluster may grant the
-// lock to another. See Do for a lock that is kept, and waited for.
-// [Token] returns the fencing token from fn's context.
+// DoWithLock tries once to acquire a lock for ttl, calls fn, and releases the lock when fn returns,
+// panics or calls runtime.Goexit. A zero ttl selects the cluster's default. Calls with the same
+// clientID still exclude each other. [Token] returns the fencing token from fn's context.
 //
-// Calls that share a clientID exclude each other. DoWithLock returns what fn
-// returned, joined with an error around ErrLockLost if the TTL was over first.
-// Errors without a call of fn: ErrLockHeld and the others of
-// RaftLockClient.Acquire. It makes its handle with NewLockHandleFunc.
+// DoWithLock neither waits for the lock nor renews it; [Do] does both. Shortly before the TTL
+// expires, fn's context is cancelled with a cause that wraps [ErrLockLost].
+//
+// It returns fn's error, joined with ErrLockLost if the TTL expired first. If it cannot acquire the
+// lock, it does not call fn, and returns [ErrLockHeld] or another error of RaftLockClient.Acquire.
+// It creates its handle with [NewLockHandleFunc].
 func DoWithLock(
 	ctx context.Context, client RaftLockClient, lockID, clientID string, ttl time.Duration,
 	fn func(ctx context.Context) error,
@@ -74,17 +73,16 @@ func DoWithLock(
 	return withLoss(err, lossOf(ctx, work, handle, nil))
 }
 
-// RunWithLock waits for a lock, calls fn while it holds it, and gives it back
-// when fn has returned, panicked, or ended its goroutine. Meanwhile it renews the
-// lock every interval, to last for another ttl each time; interval must be
-// shorter than ttl, a third of it is a good choice. A grant that has less left
-// than ttl is renewed sooner, see NewAutoRenewer. It is Do for programs that have
-// a ClientID, and makes its parts with NewLockHandleFunc and
-// NewAutoRenewerFunc.
+// RunWithLock is like [Do], but the caller chooses the client ID, the TTL and the renewal interval.
+// It waits for the lock, calls fn, and releases the lock when fn returns, panics or calls
+// runtime.Goexit. Calls with the same clientID still exclude each other.
 //
-// What is said at Do of fn's context and of what is returned holds here too.
-// [Token] returns the fencing token from that context.
-// Calls that share a clientID exclude each other.
+// It renews the lock for ttl at every interval. The interval must be shorter than ttl; a third is a
+// good choice. A grant with less than ttl remaining is renewed sooner; see [NewAutoRenewer].
+//
+// fn's context and the returned error are the same as for Do. [Token] returns the fencing token
+// from that context. RunWithLock creates its handle and renewer with [NewLockHandleFunc] and
+// [NewAutoRenewerFunc].
 func RunWithLock(
 	ctx context.Context, client RaftLockClient, lockID, clientID string, ttl, interval time.Duration,
 	fn func(context.Context) error,

@@ -1,5 +1,4 @@
-// Package client takes locks in a raftlock cluster. It has the published API, which is
-// [RaftLockClient] with its builder and helpers, and five functions for the usual cases:
+// Package client acquires locks in a raftlock cluster. Five functions cover the usual cases:
 //
 //   - [Do] runs a function while it holds a lock.
 //   - [Hold] takes a lock that you release in another function.
@@ -30,8 +29,9 @@
 //
 // # The published API
 //
-// Every client is a [RaftLockClient]: remote, embedded, or of package testcluster. With the
-// published API, you choose the client ID, the TTL and the renewals yourself:
+// The published API is the low-level API: [RaftLockClient] with its builder and helpers. Remote,
+// embedded and testcluster clients all implement it. With it, you choose the client ID, the TTL and
+// the renewals yourself:
 //
 //   - [NewRaftLockClient] and [NewRaftLockClientBuilder] connect to a cluster.
 //   - [DoWithLock] tries a lock once, and runs a function for at most one TTL.
@@ -43,9 +43,8 @@
 //     renewers and time.
 //
 // [Do] is simpler if your work is one function. It chooses the IDs and the renewal interval, and
-// passes the fencing token, which DoWithLock and RunWithLock do not. Likewise, [Hold] is a
-// handle and a renewer in one. All of them take the same locks, so you can mix them.
-// [The guide] has a program that uses each part.
+// passes the fencing token as an argument. Likewise, [Hold] combines a handle and a renewer. All of
+// them use the same locks, so you can mix them. [The guide] has a program that uses each part.
 //
 // The interfaces never get another method, so your mocks keep compiling. A client over the
 // network and an embedded member's client behave the same.
@@ -58,14 +57,14 @@
 //
 // # Errors
 //
-// A call to the cluster fails with a [*ClientError] that wraps one of the Err… values. The loss
-// of a lock is [ErrLockLost], and need not be a ClientError. Test an error with errors.Is, never
-// with == or by its text. A refused call also returns a result, which says why and when to
-// try again. The client does not retry what the cluster has refused.
+// A call to the cluster fails with a [*ClientError] that wraps one of the Err… values. A lost lock
+// is reported as [ErrLockLost], which is not always inside a ClientError. Test errors with
+// errors.Is, never with == or by their text. A rejected call also returns a result, with the reason
+// and a suggested backoff. The client does not retry calls that the cluster has rejected.
 //
-// If a command was sent and no answer came, the error is [ErrOutcomeUnknown]. The command
-// may have been applied. Repeat it with the same ClientID and RequestID to find out. Set
-// Attempt to 2 in an Acquire. After its context has ended, an Acquire needs a new RequestID.
+// If a request was sent and no response arrived, the error wraps [ErrOutcomeUnknown], and the
+// request may have been applied. To find out, retry it with the same ClientID and RequestID. For an
+// Acquire, also set Attempt to 2. An Acquire whose context has ended needs a new RequestID.
 //
 // # Calling Acquire yourself
 //

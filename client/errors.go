@@ -8,111 +8,104 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// The errors of the calls. They come wrapped: test with errors.Is.
+// Errors returned by this package. They are wrapped, so test for them with errors.Is.
 var (
-	// ErrLockHeld is returned by Acquire without Wait when another caller
-	// holds the lock, and by EnqueueWaiter when the caller itself does. Nothing
-	// was changed; try again after the BackoffAdvice, or wait in the queue.
-	// Hold and Do also return it, with ErrTimeout, when they waited in vain.
-	// If a Dial or testcluster client has lost an attempt of an Acquire without a RequestID,
-	// the error is ErrOutcomeUnknown as well: that attempt may still get the lock.
+	// ErrLockHeld is returned by Acquire without Wait if another caller holds the lock, and by
+	// EnqueueWaiter if the caller itself holds it. Nothing was changed. Retry after the
+	// BackoffAdvice, or wait in the queue. Hold and Do return it together with ErrTimeout if their
+	// wait for a held lock times out.
+	//
+	// If an earlier attempt of an Acquire without a RequestID got no response, a Dial or
+	// testcluster client adds ErrOutcomeUnknown, because that attempt may still get the lock.
 	ErrLockHeld = errors.New("lock is already held by another client")
 
-	// ErrNotLockOwner is returned by Release and Renew when another client
-	// holds the lock, or nobody. The grant is over: stop the work that it
-	// protected. A retry cannot help.
+	// ErrNotLockOwner is returned by Release and Renew if the lock is free or held by another
+	// client. The grant has ended, so stop the work that it protected. Do not retry.
 	ErrNotLockOwner = errors.New("client does not own the lock")
 
-	// ErrVersionMismatch is returned by Release and Renew when the caller holds
-	// the lock under another grant than the one it named, and by CancelWait
-	// when its wait has another mark. The grant that was named is over. A retry
-	// cannot help.
+	// ErrVersionMismatch is returned by Release and Renew if the caller holds the lock with a
+	// different fencing token. The requested grant has ended. CancelWait returns it if the caller
+	// is queued with a different Version. Do not retry.
 	ErrVersionMismatch = errors.New("lock version mismatch")
 
-	// ErrLockNotFound is returned by Release, Renew and GetLockInfo when the
-	// cluster does not know the lock: it was never taken, or was free for long
-	// enough to be forgotten. A retry cannot help.
+	// ErrLockNotFound is returned by Release, Renew and GetLockInfo if the lock was never acquired,
+	// or has been free for so long that the cluster has dropped it. Do not retry.
 	ErrLockNotFound = errors.New("lock not found")
 
-	// ErrInvalidTTL is returned by Acquire and Renew when the time-to-live is
-	// out of the cluster's bounds, which the details name. Nothing was changed.
+	// ErrInvalidTTL is returned by Acquire and Renew if the TTL is outside the cluster's limits,
+	// which are in ClientError.Details. Nothing was changed.
 	ErrInvalidTTL = errors.New("invalid TTL value")
 
-	// ErrWaitQueueFull is returned by Acquire with Wait and by EnqueueWaiter
-	// when the queue of the lock takes no more waiters, or too many calls share
-	// this waiter. A retry after a pause is safe. If it is ErrOutcomeUnknown as
-	// well, an earlier attempt may still wait.
+	// ErrWaitQueueFull is returned by Acquire with Wait and by EnqueueWaiter if the lock's queue is
+	// full, or too many calls share one queue entry. It is safe to retry after a backoff. If the
+	// error also wraps ErrOutcomeUnknown, an earlier attempt may still be queued.
 	ErrWaitQueueFull = errors.New("wait queue is full")
 
-	// ErrNotWaiting is returned by CancelWait when the caller is not in the
-	// queue, and by an Acquire whose wait was cancelled meanwhile, or that was
-	// granted the lock while it was cut off from the cluster and did not come back
-	// in time. The caller neither waits nor holds by that call, unless the error is
-	// ErrOutcomeUnknown as well: see ErrLockHeld.
+	// ErrNotWaiting is returned by CancelWait if the caller is not queued. Acquire returns it if
+	// its wait was cancelled, or if the lock was granted while the client was disconnected, and the
+	// client did not reconnect in time. The call has left no waiter or grant behind, unless the
+	// error also wraps ErrOutcomeUnknown; see ErrLockHeld.
 	ErrNotWaiting = errors.New("client is not waiting in the queue")
 
-	// ErrTimeout is returned by an Acquire whose WaitTimeout has passed (the
-	// lock was not acquired), and by any call that ran out of time during an attempt.
-	// If it is ErrOutcomeUnknown as well, a command may have been applied.
+	// ErrTimeout is returned by Acquire if WaitTimeout passes without a grant, and by any call that
+	// times out during an attempt. If the error also wraps ErrOutcomeUnknown, the request may have
+	// been applied.
 	//
-	// If time runs out between two attempts, the error says why the last one failed.
-	// To test for your own deadline, use context.DeadlineExceeded.
+	// A call that times out between two attempts returns the error of the last attempt. To test for
+	// your own deadline, use context.DeadlineExceeded.
 	ErrTimeout = errors.New("operation timed out")
 
-	// ErrOverloaded is returned by an Acquire that ended while it waited for its turn, because more
-	// calls come than the cluster can serve. It comes together with the errors of that end, such as
-	// ErrTimeout and context.DeadlineExceeded. The attempt changed nothing; come back after a pause.
+	// ErrOverloaded is returned by an Acquire that timed out or was cancelled while load shedding
+	// held it back. The error also wraps that reason, such as ErrTimeout and
+	// context.DeadlineExceeded. The attempt changed nothing. Retry after a backoff.
 	ErrOverloaded = errors.New("the cluster is overloaded")
 
-	// ErrLeaderUnavailable is returned by any call that met no leader for as
-	// long as it was allowed to take. It was not proposed; a retry is safe.
+	// ErrLeaderUnavailable is returned if the cluster had no leader for the duration of the call.
+	// The request was not applied, so it is safe to retry.
 	ErrLeaderUnavailable = errors.New("no leader available")
 
-	// ErrInvalidArgument is returned by any call with a field out of bounds,
-	// which a *ValidationError or the details name. Nothing was changed; the
-	// same request will fail again.
+	// ErrInvalidArgument is returned if a field is invalid. A *ValidationError or
+	// ClientError.Details names the field. Nothing was changed, and the same request will fail
+	// again.
 	ErrInvalidArgument = errors.New("invalid argument")
 
-	// ErrUnavailable is returned by any call when no member can be reached or
-	// none can serve. If it is ErrOutcomeUnknown as well, a command may have
-	// been applied; otherwise a retry is safe.
+	// ErrUnavailable is returned if no member is reachable or able to serve. If the error also
+	// wraps ErrOutcomeUnknown, the request may have been applied. Otherwise it is safe to retry.
 	ErrUnavailable = errors.New("service unavailable")
 
-	// ErrClusterReplaced is returned, together with ErrUnavailable, by a client of Dial when for
-	// a minute every address behind its endpoints has answered for one other cluster. Its own
-	// cluster is gone with all locks. A retry cannot help: call Dial again, or restart the program.
+	// ErrClusterReplaced is returned, together with ErrUnavailable, by a client from Dial whose
+	// endpoints have all belonged to one other cluster for a minute. The original cluster and its
+	// locks are gone. Do not retry: call Dial again, or restart the program.
 	ErrClusterReplaced = grpcclient.ErrClusterReplaced
 
-	// ErrRateLimit is returned when the cluster is at one of its limits. The
-	// call changed nothing; come back after a pause.
+	// ErrRateLimit is returned if the cluster has reached one of its limits. The call changed
+	// nothing. Retry after a backoff.
 	ErrRateLimit = errors.New("request rate limited")
 
-	// ErrPermissionDenied is returned by any call that the member's policy does not
-	// allow. The caller got nothing by it. A retry cannot help until the policy changes.
-	// A wait that loses its permission is ErrOutcomeUnknown too: it keeps its place for 2 s.
+	// ErrPermissionDenied is returned if the member's policy does not allow the call. Nothing was
+	// granted, and retries fail until the policy changes. If a waiter loses its permission, the
+	// error also wraps ErrOutcomeUnknown, because it keeps its queue position for 2 s.
 	ErrPermissionDenied = errors.New("permission denied")
 
-	// ErrClientClosed is returned by every call on a client, or on what was
-	// made from it, after its Close. Calls that were under way may be
-	// ErrOutcomeUnknown too.
+	// ErrClientClosed is returned after Close by a client, and by handles and other objects that
+	// use it. For calls that were in flight, the error may also wrap ErrOutcomeUnknown.
 	ErrClientClosed = errors.New("client is closed")
 
-	// ErrLockLost is the cause of a hold that ended without the will of its
-	// holder: it expired, or could not be renewed in time. Stop the work;
-	// another may be granted the lock.
+	// ErrLockLost means that a hold ended without a release, for example because it could not be
+	// renewed before it expired. Stop the work, because another caller may get the lock.
 	ErrLockLost = errors.New("lock lost")
 
-	// ErrMaxHold is the cause, together with ErrLockLost, of a hold that has lasted
-	// as long as WithMaxHold allows.
+	// ErrMaxHold means that a lock was held for as long as WithMaxHold allows. The error also wraps
+	// ErrLockLost.
 	ErrMaxHold = errors.New("it was held for the longest time allowed")
 
-	// ErrOutcomeUnknown is returned, together with ErrTimeout or
-	// ErrUnavailable, by a call whose command was sent and not answered: the
-	// cluster may have applied it, may still do so, or never. It is not a
-	// refusal. Repeating the call with the same RequestID (or the same Version)
-	// is safe, and tells. In an Acquire, also set Attempt to 2. Only an Acquire
-	// whose context has ended needs a new RequestID: it is withdrawn, and the old
-	// one is refused with ErrNotWaiting.
+	// ErrOutcomeUnknown is returned, together with ErrTimeout or ErrUnavailable, if a request was
+	// sent but no response arrived. The cluster may have applied the request, or may still apply
+	// it.
+	//
+	// To find out, retry with the same RequestID or Version, which is safe. For an Acquire, also
+	// set Attempt to 2. The exception is an Acquire whose context has ended. It is withdrawn, and
+	// needs a new RequestID, because the old one is rejected with ErrNotWaiting.
 	ErrOutcomeUnknown = errors.New("outcome unknown: the call may have been applied")
 )
 
@@ -137,10 +130,9 @@ var errorOfCode = map[pb.ErrorCode]error{
 	pb.ErrorCode_PERMISSION_DENIED: ErrPermissionDenied,
 }
 
-// ErrorFromCode returns the error of this package that a code stands for. For
-// OK it returns nil. A code without an error of its own, be it unset, internal
-// or of a newer server, gives an error that names it and that equals every
-// other error of the same code, so that errors.Is works on it as well.
+// ErrorFromCode returns the error value for a protocol error code, or nil for OK. If a code has no
+// exported error, because it is unset, internal or from a newer server, the result names the code.
+// Results for the same code are equal, so errors.Is works for them too.
 func ErrorFromCode(code pb.ErrorCode) error {
 	if code == pb.ErrorCode_OK {
 		return nil
@@ -158,49 +150,45 @@ func (e codeError) Error() string {
 	return "error code " + pb.ErrorCode(e).String()
 }
 
-// ErrorDetail is a refusal as the server words it. Results carry it; the error
-// that is returned beside them is the one to act on.
+// ErrorDetail is the server's description of a rejected request, as included in results. To handle
+// a failure, use the error that the call returns instead.
 type ErrorDetail struct {
-	// Code says what went wrong, for programs.
+	// Code is the machine-readable error code.
 	Code pb.ErrorCode
 
-	// Message says it for people.
+	// Message is a human-readable description.
 	Message string
 
-	// Details are facts about it; which keys are there depends on the code.
+	// Details holds additional information. Its keys depend on Code.
 	Details map[string]string
 }
 
-// ClientError is what a call of a client fails with: the operation, and what
-// became of it. It is made once and not changed, so that goroutines may share
-// it.
+// ClientError records a failed call and its cause. It is not modified after it is created, so
+// goroutines may share it.
 type ClientError struct {
 	// Op is the method that failed, such as "Acquire".
 	Op string
 
-	// Err is the reason: one of the errors of this package, or several of them
-	// joined, if the call is more than one thing at once. A call whose command
-	// went unanswered until the context ended is ErrOutcomeUnknown, ErrTimeout
-	// and the error of that context.
+	// Err is the cause. It wraps one or more errors of this package. For example, if the deadline
+	// passes while a request is in flight, it wraps ErrOutcomeUnknown, ErrTimeout and the context's
+	// error.
 	Err error
 
-	// Code is the server's code, or the one that the client gave to a failure
-	// of its own; ERROR_CODE_UNSPECIFIED if none fits.
+	// Code is the error code from the server, or from the client for a local failure. It is
+	// ERROR_CODE_UNSPECIFIED if no code applies.
 	Code pb.ErrorCode
 
-	// Details are the server's facts about the failure. The key "outcome" says
-	// what is known of the command: not_acquired, not_proposed or unknown.
+	// Details holds additional information from the server. The key "outcome" tells what happened
+	// to the request: not_acquired, not_proposed (it never reached the raft log) or unknown.
 	Details map[string]string
 }
 
-// NewClientError returns the error of an operation. The details are kept, not
-// copied.
+// NewClientError returns a [ClientError] with the given fields. It does not copy details.
 func NewClientError(op string, err error, code pb.ErrorCode, details map[string]string) *ClientError {
 	return &ClientError{Op: op, Err: err, Code: code, Details: details}
 }
 
-// Error names the operation, its reason and the code, and the details if there
-// are any, ordered by their keys.
+// Error returns the operation, the cause, the code, and any details sorted by key.
 func (e *ClientError) Error() string {
 	if len(e.Details) == 0 {
 		return fmt.Sprintf("client %s failed: %v (code: %s)", e.Op, e.Err, e.Code)
@@ -208,7 +196,7 @@ func (e *ClientError) Error() string {
 	return fmt.Sprintf("client %s failed: %v (code: %s, details: %v)", e.Op, e.Err, e.Code, e.Details)
 }
 
-// Is reports whether Err is the target, or has it anywhere in its chain.
+// Is reports whether errors.Is(e.Err, target) is true.
 func (e *ClientError) Is(target error) bool {
 	return errors.Is(e.Err, target)
 }

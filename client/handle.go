@@ -15,77 +15,75 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// LockHandle is one lock in the hands of one client: it remembers the token
-// and the end of its grant, so that the caller need not. All methods may be
-// called from any number of goroutines.
+// LockHandle manages one lock for one client, and keeps track of its fencing token and expiry. It
+// is safe for concurrent use.
 type LockHandle interface {
-	// Acquire takes the lock for ttl (zero means the cluster's default), under
-	// a RequestID of its own: handles that share a ClientID exclude each other.
-	// With wait it blocks in the queue until it is granted or ctx ends, for 24
-	// hours at most; without, it tries once.
+	// Acquire acquires the lock for ttl. A zero ttl selects the cluster's default. If wait is true,
+	// Acquire waits in the queue until the lock is granted or ctx ends, for at most 24 hours.
+	// Otherwise it tries once. Each call uses a new RequestID, so handles with the same ClientID
+	// exclude each other.
 	//
-	// Errors: ErrLockHeld (another has it, or this handle has it already),
-	// ErrLockLost (the grant expired before its answer arrived), and those of
-	// RaftLockClient.Acquire.
+	// It returns ErrLockHeld if another caller or this handle already holds the lock, ErrLockLost
+	// if the grant expired before the response arrived, or an error of RaftLockClient.Acquire.
 	Acquire(ctx context.Context, ttl time.Duration, wait bool) error
 
-	// Release gives the lock back. From the call on the handle holds it no
-	// more, whatever the outcome. It may be called again: after a success it
-	// returns nil, after a failure it tries again with the token that it kept. It
-	// works when ctx is done, and then takes up to 5 s of its own. A lock that
-	// was lost is released too, in case the cluster still holds it for the
-	// handle; if it does not, the error says so. A release that fails also
-	// goes on in the background, except at a mock; see Held.Release.
+	// Release releases the lock. The handle stops holding the lock immediately, even if the call
+	// fails. If ctx has already ended, Release uses its own timeout of 5 s.
 	//
-	// Errors: ErrNotLockOwner if the handle never held the lock, and those of
+	// Release may be called again: it returns nil after a success, and retries after a failure.
+	// Unless the client is a mock, a failed release is also retried in the background; see
+	// Held.Release. A lost lock is released too, in case the cluster still has the grant. If it
+	// does not, Release returns an error.
+	//
+	// It returns ErrNotLockOwner if the handle never held the lock, or an error of
 	// RaftLockClient.Release.
 	Release(ctx context.Context) error
 
-	// Renew lets the grant last for newTTL from now; an end that is later
-	// already stays. It returns at the end of the grant, too. If the outcome is
-	// unknown the lock stays held until the end that is known for sure; after
-	// that end it never comes back, and what a late renewal has won is released.
+	// Renew extends the grant to newTTL from now, and never shortens it. It returns no later than
+	// the expiry of the current lease. If the outcome is unknown, the handle holds the lock until
+	// the last confirmed expiry. After that the lock is lost for good, and is released if the
+	// renewal succeeds late.
 	//
-	// Errors: ErrNotLockOwner if the handle does not hold the lock, with
-	// ErrLockLost unless it gave it back itself, and those of
-	// RaftLockClient.Renew. A refusal, or a client that is closed, is the loss of
-	// the lock.
+	// If the handle does not hold the lock, the error wraps ErrNotLockOwner, and also ErrLockLost
+	// if the lock was lost. Renew can also return the errors of RaftLockClient.Renew. If the
+	// cluster no longer has the grant, or the client is closed, the lock is lost.
 	Renew(ctx context.Context, newTTL time.Duration) error
 
-	// IsHeld reports whether the lock is held now. It reads the clock, does not
-	// block, and turns false by itself before the grant ends in the cluster (by
-	// 1 %, at least 50 ms or half of what was left), network or not.
+	// IsHeld reports whether the lock is currently held. It checks the local clock, and neither
+	// blocks nor uses the network. It becomes false slightly before the grant expires in the
+	// cluster. That margin is 1 % of the lease and at least 50 ms, but no more than half of the
+	// lease.
 	IsHeld() bool
 
 	// Lock returns a copy of the grant, or nil when IsHeld is false. It does
 	// not block.
 	Lock() *Lock
 
-	// Close releases the lock if it was held, ends an Acquire that waits, and
-	// refuses further use with ErrClientClosed. It takes 5 s at most, and may be called
-	// again, as Release may. It returns nil when there is nothing left to release.
+	// Close releases the lock if it is held, and cancels a waiting Acquire. Later calls fail with
+	// ErrClientClosed. Close takes at most 5 s, and may be called again to retry a failed release.
+	// It returns nil if nothing is left to release.
 	Close(ctx context.Context) error
 }
 
-// The published way to replace the handles and renewers of DoWithLock and
-// RunWithLock in tests. They are for tests alone, and must not be set while
-// either runs.
+// These variables let tests replace the handles and renewers of DoWithLock and
+// RunWithLock. Use them only in tests, and do not set them while
+// either function is running.
 var (
-	// NewLockHandleFunc makes the handles of DoWithLock and RunWithLock.
+	// NewLockHandleFunc creates the handles of DoWithLock and RunWithLock.
 	NewLockHandleFunc = func(client RaftLockClient, lockID, clientID string) (LockHandle, error) {
 		return NewLockHandle(client, lockID, clientID)
 	}
 
-	// NewAutoRenewerFunc makes the renewers of RunWithLock.
+	// NewAutoRenewerFunc creates the renewers of RunWithLock.
 	NewAutoRenewerFunc = func(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {
 		return NewAutoRenewer(handle, interval, ttl, opts...)
 	}
 )
 
-// NewLockHandle returns a handle for one lock, which is not held yet. It sends
-// nothing. Handles with the same clientID exclude each other.
+// NewLockHandle returns a handle for a lock, without acquiring it or contacting the cluster.
+// Handles with the same clientID exclude each other.
 //
-// Errors: ErrInvalidArgument when client is nil or one of the names is empty.
+// It returns [ErrInvalidArgument] if client is nil, or if lockID or clientID is empty.
 func NewLockHandle(client RaftLockClient, lockID, clientID string) (LockHandle, error) {
 	const op = "NewLockHandle"
 	switch {

@@ -10,7 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
-// HoldOption adjusts what Hold and Do ask for.
+// HoldOption configures [Hold], [Do], [Lead] or [Once].
 type HoldOption func(*holdOptions)
 
 type holdOptions struct {
@@ -22,19 +22,20 @@ type holdOptions struct {
 	bad     error    // the first option that makes no sense
 }
 
-// WithTTL sets how long the lock outlives a holder that has died. The default is 30 s.
-// By default, the cluster allows 100 ms to 31 days (ErrInvalidTTL).
+// WithTTL sets how long the lock stays held after its last renewal, for example after a crash. The
+// default is 30 s. By default, the cluster allows 100 ms to 31 days, and rejects other values with
+// [ErrInvalidTTL].
 //
-// The lock is renewed at least every third of the TTL. With a TTL of 2 s or more, a holder
-// keeps the lock through a network outage of up to a quarter of the TTL. That needs
-// retries, and disks that write in less than a thirtieth of the TTL. If the cluster loses
-// its leader, the outage lasts until another one serves. Slow disks make that election longer.
+// The lock is renewed at least three times per TTL. With a TTL of 2 s or more, a holder keeps the
+// lock through an outage of up to a quarter of the TTL. This assumes that retries are enabled, and
+// that a disk write takes less than a thirtieth of the TTL. A leader election counts as an outage,
+// and takes longer on slow disks.
 //
-// A firewall may silently drop all open connections, or a member may freeze behind a load balancer.
-// The client connects again after 2 s of silence, so a TTL of 10 s outlasts that.
+// If a firewall silently drops connections, or a member freezes behind a load balancer, the client
+// reconnects after 2 s. A TTL of 10 s is enough to survive that.
 //
-// With a shorter TTL, or without retries, a member that hangs can cost the lock. The holder is
-// still told first.
+// With a shorter TTL, or without retries, one stalled member can cause the loss of the lock. The
+// holder's context is still cancelled before the lock expires.
 func WithTTL(ttl time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if ttl <= 0 {
@@ -44,14 +45,15 @@ func WithTTL(ttl time.Duration) HoldOption {
 	}
 }
 
-// WithWait sets how long Hold tries to get the lock, 24 h at most. The default is to wait in
-// the queue until the context ends, also through an outage of all members. Without WithWait,
-// an outage is an error only if the call has not reached the queue, or if the client's
-// RetryPolicy has limits of its own. A lock that the call has got already can expire in it: see And.
+// WithWait limits how long [Hold] tries to acquire the lock, up to 24 h. Until then, Hold keeps
+// trying through outages, and starts over if a grant expires before Hold can return it. When the
+// time is up, the error wraps [ErrTimeout], and also [ErrLockHeld] if another client holds the
+// lock.
 //
-// With WithWait, Hold keeps trying during an outage. If a grant expires before Hold can return it, Hold
-// starts over. When the time is up, the error is ErrTimeout. If another client holds the lock,
-// the error is also ErrLockHeld.
+// Without WithWait, Hold waits in the queue until the context ends, even if all members are down.
+// An outage then fails the call only if it has not reached the queue yet, or if you have set your
+// own limits in the [RetryPolicy]. With [And], a lock that the call has already acquired can expire
+// during the outage.
 //
 // The wait for a held lock ends up to 250 ms early, so that the cluster's answer arrives in
 // time. It ends earlier still if the leader's clock runs fast.
@@ -67,18 +69,18 @@ func WithWait(longest time.Duration) HoldOption {
 	}
 }
 
-// NoWait tries once. If another holds the lock the error is ErrLockHeld. During an outage
-// the client still retries, for about 20 s: give the context a deadline if that is too long.
+// NoWait makes [Hold] return [ErrLockHeld] instead of waiting if the lock is held. During an
+// outage, the client still retries for about 20 s. Use a context deadline to fail sooner.
 func NoWait() HoldOption {
 	return func(o *holdOptions) { o.req.Wait, o.req.WaitTimeout = false, 0 }
 }
 
-// WithMaxHold keeps work that hangs from blocking others for ever. When the lock has been held
-// for d, the work's context ends with a cause around ErrMaxHold and ErrLockLost, and the renewals
-// stop. The wait for the lock does not count.
+// WithMaxHold limits how long the lock is held, so that hung work cannot block others forever.
+// After d, renewals stop, and the work's context is cancelled with a cause that wraps [ErrMaxHold]
+// and [ErrLockLost]. Time spent waiting for the lock does not count. [Lead] then queues again.
 //
 // The lock is released when the work returns. If the work ignores its context, the lock expires
-// within one TTL, and another holder runs beside it: check the token. Lead waits for its turn again.
+// within one TTL, and another holder can run at the same time. So check the fencing token.
 func WithMaxHold(d time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if d <= 0 {
@@ -88,19 +90,19 @@ func WithMaxHold(d time.Duration) HoldOption {
 	}
 }
 
-// WithPriority sets the place in the queue: higher first, equal ones in order of
-// arrival, −1000 to 1000. The default is 0.
+// WithPriority sets the priority in the lock's queue, from −1000 to 1000. The default is 0. Higher
+// priorities are served first, and equal ones in order of arrival.
 func WithPriority(priority int32) HoldOption {
 	return func(o *holdOptions) { o.req.Priority = priority }
 }
 
-// WithMetadata has the lock show these entries to whoever looks at it.
+// WithMetadata attaches key-value pairs to the grant. Anyone who inspects the lock can read them.
 func WithMetadata(metadata map[string]string) HoldOption {
 	return func(o *holdOptions) { o.req.Metadata = metadata }
 }
 
-// WithClientID holds in the name of this ClientID instead of a fresh one. Holds
-// of one ClientID exclude each other all the same.
+// WithClientID sets the holder's ClientID, which is otherwise generated. Holds with the same
+// ClientID still exclude each other.
 func WithClientID(id string) HoldOption {
 	return func(o *holdOptions) { o.req.ClientID = id }
 }
@@ -111,46 +113,45 @@ func (o *holdOptions) refuse(field string, value any, message string) {
 	}
 }
 
-// Held is a lock that is held and kept. All methods may be called from any
-// number of goroutines.
+// Held is an acquired lock that is renewed in the background. It is safe for concurrent use.
 type Held struct {
 	lease *holder   // of the lock that Hold was called with
 	set   holderSet // that one, and those of And
 	ctx   workContext
 }
 
-// Hold takes a lock and keeps it until Release, renewing it in the background. It
-// waits in the lock's queue; see the options.
+// Hold acquires a lock, and renews it in the background until [Held.Release] is called. By default,
+// it waits in the lock's queue.
 //
 //	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 //	defer cancel()
 //	held, err := client.Hold(ctx, locks, "device-7") // the 5 s are only for getting the lock
 //
-// The end of ctx ends the wait, but not the hold. If you forget Release, the program keeps
-// the lock until it ends or closes its client. Use Do where you can.
+// ctx limits only the wait. If you forget to call Release, the lock stays held until the program
+// exits or closes its client. Prefer [Do] where possible.
 //
-// Do the work with Held.Context. It ends before another holder can get the lock, also when
-// the network is down. A paused process learns of the loss when it calls Held.Err, or the
-// context's Done or Err. That cannot stop a write that is already on its way. So send
-// the Token with every write, and let the receiver refuse smaller ones than it has seen.
+// Use [Held.Context] for the work. It is cancelled before another holder can get the lock, even if
+// the network is down. After a process freeze, the loss is detected by the next call of [Held.Err],
+// or of the context's Done or Err. That cannot stop a write in flight. So pass [Held.Token] with
+// every write, and make the receiver reject tokens lower than the highest it has seen.
 //
-// Locks are not reentrant. A call that waits for a lock which its own context holds logs a
+// Locks are not reentrant. If ctx belongs to a hold of the same lock, a waiting call logs a
 // warning, and its error says that the caller already holds the lock.
 //
-// Call Release before you close the client. A closed client cannot renew or release: the
-// hold ends as lost at its next renewal. If you wrap the client, follow the rule at RaftLockClient.
+// Call Release before you close the client. A closed client cannot renew or release, so the lock is
+// lost at its next renewal. If you wrap the client, follow the rules at [RaftLockClient].
 //
-// All holds of a client share one timer. From 64 holds on, they renew a little early, in
-// batches. A batch needs only a few messages on the stream.
+// All holds of a client share one timer. With 64 or more holds, renewals are sent slightly early
+// and in batches, which need only a few messages.
 //
-// If more acquires come than the cluster can serve, Hold first waits for its turn in this process.
-// If its time ends there, the error is also ErrOverloaded.
+// If the cluster is overloaded, Hold first waits inside this process. If it times out there, the
+// error also wraps [ErrOverloaded].
 //
-// Hold returns the errors of RaftLockClient.Acquire. It returns ErrLockLost if it loses a grant
-// before it can return it; see WithWait. The error names the lock, and the holder if that is the reason.
-// After an error you have nothing to release. After ErrOutcomeUnknown, Hold withdraws its
-// request. A client from Dial goes on with that through an outage. If the withdrawal
-// fails, a lock that the request got expires with its TTL.
+// Hold returns the errors of RaftLockClient.Acquire, or [ErrLockLost] if a grant is lost before
+// Hold can return it; see [WithWait]. The error names the lock, and its holder if it was busy.
+// After an error, there is nothing to release. After [ErrOutcomeUnknown], Hold withdraws its
+// request, and a client from [Dial] keeps retrying that through an outage. If the withdrawal fails,
+// any lock that the request acquired expires after its TTL.
 func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOption) (*Held, error) {
 	return hold(ctx, context.WithoutCancel(ctx), c, lockID, opts)
 }
@@ -220,16 +221,17 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 	}
 }
 
-// Context is for the work. It ends with the hold, and has the values of the context
-// given to Hold. When the lock was lost, context.Cause of it is ErrLockLost.
+// Context returns the context for work under the lock. It is cancelled when the lock is released or
+// lost, and has the values of the context passed to [Hold]. If the lock was lost, its context.Cause
+// wraps [ErrLockLost].
 func (h *Held) Context() context.Context { return &h.ctx }
 
-// Done is closed when the hold has ended for whatever reason.
+// Done returns a channel that is closed when the lock is released or lost.
 func (h *Held) Done() <-chan struct{} { return h.ctx.Done() }
 
-// Err returns nil while the lock is held, and otherwise why it is not: an error
-// around ErrLockLost or, after Release, one around ErrNotLockOwner. It reads the clock and does not block: the answer
-// is true even if the process was stopped until a moment ago.
+// Err returns nil while the lock is held. Afterwards, the error wraps [ErrLockLost] if the lock was
+// lost, or [ErrNotLockOwner] if it was released. Err does not block. It checks the clock, so it is
+// accurate even right after a process freeze.
 func (h *Held) Err() error {
 	if h.ctx.Err() == nil { // looks
 		return nil
@@ -237,14 +239,14 @@ func (h *Held) Err() error {
 	return context.Cause(&h.ctx)
 }
 
-// Token is the fencing token of the grant (Lock.Version). It is the same for the
-// whole hold, and greater than every token granted before. With And it is the
-// greatest token of the set, and is right for each of its locks.
+// Token returns the fencing token, which is Lock.Version. It does not change during the hold, and
+// is greater than all earlier tokens. With [And], it is the greatest token of the set, and is valid
+// for each of the locks.
 func (h *Held) Token() int64 { return h.set.token() }
 
-// Lock returns a copy of the grant as last heard of, also after its end. Its
-// ExpiresAt is the end in the cluster; the hold ends a little before. With And it
-// is the grant of the lock that Hold was called with, and its Floor is Token.
+// Lock returns a copy of the last known state of the grant, even after the hold has ended.
+// ExpiresAt is the expiry in the cluster; the hold ends slightly earlier. With [And], it describes
+// the lock that was passed to [Hold], and its Floor equals [Held.Token].
 func (h *Held) Lock() *Lock {
 	lock := h.lease.grant()
 	if len(h.set) > 1 {
@@ -253,15 +255,15 @@ func (h *Held) Lock() *Lock {
 	return lock
 }
 
-// Release ends the hold and gives the lock back; the first of the queue holds it
-// from the same instant. It may be called again: after a success it returns nil,
-// after a failure it tries again. It works when ctx is done, too: then it takes
-// up to 5 s of its own. After a failure, it also keeps trying in the background,
-// until it is denied, the client is closed, or a day has passed. Then the lock expires.
+// Release releases the lock, which passes directly to the first waiter. If ctx has already ended,
+// Release uses its own timeout of 5 s. It may be called again: it returns nil after a success, and
+// retries after a failure.
 //
-// Of a hold that was lost it returns why, around ErrLockLost, after giving back
-// what the cluster may still hold for it. Other errors: those of
-// RaftLockClient.Release.
+// A failed release is also retried in the background, until permission is denied, the client is
+// closed, or a day has passed. After that, the lock is left to expire.
+//
+// If the lock was lost, Release still frees any grant that the cluster has, and the error wraps
+// [ErrLockLost]. Otherwise it returns the errors of RaftLockClient.Release.
 func (h *Held) Release(ctx context.Context) error {
 	lost := h.set.loss()
 	err := h.set.release(ctx)

@@ -18,14 +18,12 @@ const (
 	randomChars    = 16 // 80 bits
 )
 
-// NewClientID returns a ClientID that no other process has, and no other call
-// of this function: the prefix, the host, the process id and 80 random bits,
-// joined by dashes. The prefix is for people who look at a lock and wonder who
-// holds it. Control characters and broken UTF-8 are taken out of it, and what
-// exceeds 128 bytes is cut off; it may be empty.
+// NewClientID returns a unique ClientID. It consists of the prefix, the host name, the process ID
+// and 80 random bits, joined by dashes. The prefix helps people to identify a holder, and may be
+// empty. It is stripped of control characters and invalid UTF-8, and truncated to 128 bytes.
 //
-// Call it once when a process starts. An id that is stored and used again
-// after a restart would share the locks of a predecessor that may still run.
+// Call it once when the process starts. Do not reuse an ID after a restart, because the new process
+// would share the locks of the old one, which may still be running.
 func NewClientID(prefix string) string {
 	host, _ := os.Hostname() // it is for people; the random part makes it unique
 	return joinID(prefix, host, os.Getpid(), rand.Text()[:randomChars])

@@ -29,19 +29,19 @@ const (
 // twice at the same time.
 //
 //   - If fn returns while the lock is held, Lead releases it and returns fn's error.
-//   - If the lock is lost, Lead drops fn's result and waits for its turn again.
-//   - If ctx ends while Lead waits, it returns ctx.Err() together with the last failure.
-//   - If the cluster cannot be reached, Lead retries until ctx ends. It logs a warning to
-//     Config.Logger, at most once a minute.
-//   - An error that would repeat ends Lead: ErrClientClosed, ErrInvalidTTL,
-//     ErrInvalidArgument, ErrClusterReplaced, or a denied permission.
+//   - If the lock is lost, Lead discards fn's result and queues again.
+//   - If ctx ends while Lead waits, the error wraps ctx.Err() and the last failure.
+//   - If the cluster is unreachable, Lead retries until ctx ends. It logs a warning to
+//     Config.Logger at most once a minute.
+//   - Lead returns on a permanent error: [ErrClientClosed], [ErrInvalidTTL], [ErrInvalidArgument],
+//     [ErrClusterReplaced] or [ErrPermissionDenied].
 //
 // If fn ignores its context, another instance leads at the same time, with a greater
 // token. So send the token with every write.
 //
-// The options are those of Hold. NoWait and WithWait are ErrInvalidArgument: use Do.
-// So are Shared and Permits, which would give several leaders.
-// Lead adds raftlock_lead=true to the metadata, so that its waiters cause no alert.
+// Lead takes the options of [Hold], with four exceptions that cause ErrInvalidArgument. For
+// [NoWait] and [WithWait], use [Do]. [Shared] and [Permits] would allow several leaders. Lead adds
+// raftlock_lead=true to the metadata, so that waiting instances trigger no alert.
 func Lead(ctx context.Context, c RaftLockClient, name string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	o, err := optionsOf(c, name, opts)
 	switch {

@@ -2,174 +2,172 @@ package client
 
 import "time"
 
-// Lock is a grant: who holds a lock, under which token, until when.
+// Lock describes a grant: the holder of a lock, its fencing token and its expiry.
 type Lock struct {
 	// LockID names the lock.
 	LockID string
 
-	// OwnerID is the ClientID that holds it.
+	// OwnerID is the holder's ClientID.
 	OwnerID string
 
-	// Version is the fencing token: one per grant, unique and growing over all
-	// locks of the cluster, unchanged by a renewal and never used again. Pass
-	// it to whatever the lock protects, and have that refuse a smaller one than
-	// it has seen.
+	// Version is the fencing token. Each grant gets a new one, which is greater than all earlier
+	// tokens of any lock in the cluster. Renewals do not change it. Pass it to the resource that
+	// the lock protects, which must reject tokens lower than the highest it has seen.
 	Version int64
 
-	// AcquiredAt is when the lock was granted, by the wall clock of the leader
-	// of that time. It is for people to read; the cluster never compares it.
+	// AcquiredAt is when the lock was granted, according to the leader's wall clock. It is
+	// informational only.
 	AcquiredAt time.Time
 
-	// ExpiresAt is when the grant ends unless it is renewed, by this process's
-	// own monotonic clock: the instant before the answered request was sent
-	// plus the time that the leader said was left. Comparing it with time.Now
-	// is right, printing it and comparing it elsewhere is not. That clock stands
-	// still while the machine sleeps: only Hold and LockHandle notice a sleep.
+	// ExpiresAt is when the grant expires unless it is renewed. It is the time at which the request
+	// was sent, plus the remaining TTL that the leader reported. It uses this process's monotonic
+	// clock, so compare it only with time.Now in this process. That clock stops while the machine
+	// is suspended, which only Hold and LockHandle detect.
 	//
-	// It has no margin for clocks that run at different rates: the grant can end
-	// sooner, by 1.8 s in an hour at 500 ppm. Stop 1 % early, as Hold does.
+	// ExpiresAt has no margin for clock drift. At 500 ppm, a grant of one hour can expire 1.8 s
+	// sooner. Stop 1 % early, as Hold does.
 	//
-	// If the cluster stops answering just after a grant, ExpiresAt can be in the past. Do not
-	// work under such a grant. Release it, or it may stay for its TTL.
+	// If the cluster stops responding right after a grant, ExpiresAt can be in the past. Do not use
+	// such a grant. Release it, or it may block others for its TTL.
 	ExpiresAt time.Time
 
-	// Metadata came with the Acquire.
+	// Metadata holds the key-value pairs that were passed to Acquire.
 	Metadata map[string]string
 
-	// Floor is the smallest Version of this lock that was still valid at the time
-	// of the answer. For a holder that is alone, it is Version. The holder of a
-	// share sends both to the resource: see fence.Guard.Admit.
+	// Floor is the lowest fencing token of this lock that was still valid when the cluster
+	// responded. For an exclusive lock, it equals Version. The holder of a shared lock passes both
+	// to the resource; see fence.Guard.Admit.
 	Floor int64
 }
 
-// LockInfo describes a lock, held or free. A lock that was freed stays listed
-// for a minute, and then until the cluster's next write. Of several holders, OwnerID,
-// Version, AcquiredAt, ExpiresAt and Metadata describe the one with the smallest token.
+// LockInfo describes a lock, which may be held or free. A freed lock stays listed until the
+// cluster's first write after one minute. If the lock has several holders, OwnerID, Version,
+// AcquiredAt, ExpiresAt and Metadata describe the one with the lowest token.
 type LockInfo struct {
 	// LockID names the lock.
 	LockID string
 
-	// OwnerID is the ClientID that holds it, empty when it is free.
+	// OwnerID is the holder's ClientID, or empty if the lock is free.
 	OwnerID string
 
-	// Version is the fencing token of the present grant, or of the last one.
+	// Version is the fencing token of the current grant, or of the last grant if the lock is free.
 	Version int64
 
 	// AcquiredAt is when it was granted, by the leader's wall clock.
 	AcquiredAt time.Time
 
-	// ExpiresAt is when the grant ends unless it is renewed, by this process's
-	// own clock; see Lock. Zero when the lock is free. The grant can end sooner if
-	// its holder's Acquire has not returned yet.
+	// ExpiresAt is when the grant expires unless it is renewed, on this process's clock; see Lock.
+	// It is zero if the lock is free. The grant can expire sooner if its holder's Acquire has not
+	// returned yet.
 	ExpiresAt time.Time
 
-	// WaiterCount is how many requests wait.
+	// WaiterCount is the number of queued requests.
 	WaiterCount int32
 
-	// WaitersInfo is the queue in its order, if it was asked for. The list ends
-	// after 10 000 waiters, so it may be shorter than WaiterCount.
+	// WaitersInfo lists the waiters in queue order, if IncludeWaiters was set. It has at most
+	// 10 000 entries, so it may be shorter than WaiterCount.
 	WaitersInfo []*WaiterInfo
 
-	// Metadata came with the Acquire.
+	// Metadata holds the key-value pairs that were passed to Acquire.
 	Metadata map[string]string
 
 	// LastModifiedAt is when the lock last changed, by the leader's wall clock.
 	LastModifiedAt time.Time
 
-	// HolderCount is how many hold the lock.
+	// HolderCount is the number of holders.
 	HolderCount int32
 
-	// Holders lists them by token, if IncludeWaiters was set. The list ends when
-	// the answer is full (3 MiB), so it may be shorter than HolderCount.
+	// Holders lists the holders in token order, if IncludeWaiters was set. A response is limited to
+	// 3 MiB, so the list may be shorter than HolderCount.
 	Holders []*HolderInfo
 }
 
 // HolderInfo describes one grant of a lock.
 type HolderInfo struct {
-	// ClientID is the one that holds it.
+	// ClientID identifies the holder.
 	ClientID string
 
-	// Version is its fencing token.
+	// Version is the holder's fencing token.
 	Version int64
 
 	// AcquiredAt and ExpiresAt are as in Lock.
 	AcquiredAt, ExpiresAt time.Time
 
-	// Metadata came with the Acquire.
+	// Metadata holds the key-value pairs that were passed to Acquire.
 	Metadata map[string]string
 
-	// Weight and Limit came with the Acquire. Both are 1 for a holder that is alone.
+	// Weight and Limit are the values that were passed to Acquire. Both are 1 for an exclusive
+	// lock.
 	Weight, Limit int32
 }
 
-// WaiterInfo describes one place in a queue.
+// WaiterInfo describes a request in a lock's queue.
 type WaiterInfo struct {
-	// ClientID is the one that waits.
+	// ClientID identifies the waiter.
 	ClientID string
 
-	// EnqueuedAt is when it joined, by the leader's wall clock.
+	// EnqueuedAt is when the request was queued, according to the leader's wall clock.
 	EnqueuedAt time.Time
 
-	// TimeoutAt is when it gives up.
+	// TimeoutAt is when the wait times out.
 	TimeoutAt time.Time
 
-	// Priority is the one it joined with.
+	// Priority is the request's priority. Higher values are served first.
 	Priority int32
 
-	// Position is its place, 0 being the front.
+	// Position is the queue position, starting at 0.
 	Position int32
 
-	// Weight and Limit came with the Acquire. Both are 1 if it wants the lock alone.
+	// Weight and Limit are the values that were passed to Acquire. Both are 1 for an exclusive
+	// lock.
 	Weight, Limit int32
 }
 
-// LockFilter selects locks. A lock must pass every condition that is set; the
-// zero filter selects all. A shared lock passes if one of its holders passes them all.
+// LockFilter selects the locks that match all of its non-zero fields. The zero filter selects all
+// locks. A shared lock is selected if one of its holders matches all fields.
 type LockFilter struct {
-	// LockIDPattern must match the whole LockID: `*` is any run of characters,
-	// `?` is one. Empty matches everything.
+	// LockIDPattern must match the whole LockID. * matches any sequence of characters, and ?
+	// matches one character. An empty pattern matches everything.
 	LockIDPattern string
 
-	// OwnerIDPattern is the same for OwnerID.
+	// OwnerIDPattern is like LockIDPattern, but matches OwnerID.
 	OwnerIDPattern string
 
-	// OnlyHeld leaves out free locks.
+	// OnlyHeld selects only locks that are held.
 	OnlyHeld bool
 
-	// OnlyContested leaves out locks that nobody waits for.
+	// OnlyContested selects only locks that have waiters.
 	OnlyContested bool
 
-	// ExpiresBefore selects locks that end at this time or sooner. Over the network,
-	// the member's wall clock decides, also for ExpiresAfter.
+	// ExpiresBefore selects locks that expire at or before this time. For a remote client, both
+	// this time and ExpiresAfter are compared with the member's wall clock.
 	ExpiresBefore *time.Time
 
-	// ExpiresAfter selects locks that end at this time or later.
+	// ExpiresAfter selects locks that expire at or after this time.
 	ExpiresAfter *time.Time
 
 	// MetadataFilter selects locks that have all of these entries.
 	MetadataFilter map[string]string
 
-	// Wanted selects locks that somebody waits for, and that have a grant with one of
-	// these tokens, at most 4 000. With GetLocksRequest.Wait, the call waits for such a lock.
-	// Members of an older build ignore both: see GetLocksResult.ByTokens.
-	// Held.Wanted does all this for you.
+	// Wanted lists up to 4 000 fencing tokens. It selects locks that are held with one of them and
+	// have a waiter. With GetLocksRequest.Wait, the call blocks until there is such a lock. Older
+	// members ignore both; see GetLocksResult.ByTokens. Most programs should use Held.Wanted
+	// instead.
 	Wanted []int64
 }
 
-// BackoffAdvice paces repeated attempts on a lock: pause InitialBackoff before
-// the first one, then each time Multiplier times longer, up to MaxBackoff.
+// BackoffAdvice is a suggested exponential backoff for retrying a held lock.
 type BackoffAdvice struct {
-	// InitialBackoff is the pause before the first repeat.
+	// InitialBackoff is the delay before the first retry.
 	InitialBackoff time.Duration
 
-	// MaxBackoff is the longest pause. For a held lock it is never longer than
-	// the time that the grant has left.
+	// MaxBackoff is the maximum delay. For a held lock, it never exceeds the grant's remaining TTL.
 	MaxBackoff time.Duration
 
-	// Multiplier is by how much each pause is longer than the one before.
+	// Multiplier is the factor by which the delay grows after each retry.
 	Multiplier float64
 
-	// JitterFactor is the share of each pause that should be random, 0 to 1, so
-	// that callers who were refused together do not come back together.
+	// JitterFactor is the fraction of each delay to randomize, from 0 to 1, so that callers do not
+	// all retry at once.
 	JitterFactor float64
 }

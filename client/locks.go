@@ -8,11 +8,12 @@ import (
 // pageSize is how many locks Locks asks for at a time.
 const pageSize = 1000
 
-// Locks ranges over the locks that a filter selects, all if it is nil, ordered
-// by LockID. It reads page after page while the loop runs: each page is a
-// linearizable read, the whole is not, but no lock that stands is seen twice or
-// passed over. An error comes last, with a nil lock. It works on any client; the
-// filter must not change during the loop.
+// Locks returns an iterator over the locks that match filter, ordered by LockID. A nil filter
+// matches all locks. It works with any client. Do not modify the filter during the iteration.
+//
+// Pages are fetched as the loop advances. Each page is a linearizable read, but the list as a whole
+// is not. A lock that exists throughout the iteration is yielded exactly once. An error is yielded
+// with a nil lock, and ends the iteration.
 //
 //	for lock, err := range client.Locks(ctx, c, nil) {
 //		if err != nil {

@@ -2,44 +2,42 @@ package client
 
 import "time"
 
-// Metrics counts what one client does. Operations are named after the methods
-// of the interfaces, "Acquire" and so on; one that was never counted reads as
-// zero. All methods may be called from any number of goroutines, and none
-// blocks for long.
+// Metrics holds the counters of one client. Operations are named after the client's methods, such
+// as "Acquire". All values of an unknown operation are zero. Metrics is safe for concurrent use,
+// and no method blocks for long.
 type Metrics interface {
 	// IncrSuccess counts a call that succeeded.
 	IncrSuccess(operation string)
 
-	// IncrFailure counts a call that failed or was refused.
+	// IncrFailure counts a call that failed or was rejected.
 	IncrFailure(operation string)
 
-	// IncrRetry counts one repeated attempt.
+	// IncrRetry counts one retry.
 	IncrRetry(operation string)
 
-	// IncrLeaderRedirect counts a call that went to another member because
-	// that one leads.
+	// IncrLeaderRedirect counts a call that was redirected to the leader.
 	IncrLeaderRedirect()
 
-	// ObserveLatency takes in how long a call took, over all its attempts.
+	// ObserveLatency records the duration of a call, including its retries.
 	ObserveLatency(operation string, d time.Duration)
 
-	// SetConnectionCount notes how many connections stand.
+	// SetConnectionCount records the number of open connections.
 	SetConnectionCount(count int)
 
-	// GetRequestCount returns how many calls ended, either way.
+	// GetRequestCount returns the number of completed calls, successful or not.
 	GetRequestCount(operation string) uint64
 
 	// GetSuccessCount returns how many calls succeeded.
 	GetSuccessCount(operation string) uint64
 
-	// GetFailureCount returns how many calls failed or were refused.
+	// GetFailureCount returns how many calls failed or were rejected.
 	GetFailureCount(operation string) uint64
 
-	// GetRetryCount returns how many attempts were repeats.
+	// GetRetryCount returns the number of retries.
 	GetRetryCount(operation string) uint64
 
-	// GetSuccessRate returns the share of calls that succeeded, 0 to 1; 0 if
-	// there were none.
+	// GetSuccessRate returns the fraction of calls that succeeded, from 0 to 1. It returns 0 if
+	// there were no calls.
 	GetSuccessRate(operation string) float64
 
 	// GetAverageLatency returns how long a call took on average.
@@ -48,50 +46,50 @@ type Metrics interface {
 	// GetMaxLatency returns how long the slowest call took.
 	GetMaxLatency(operation string) time.Duration
 
-	// GetLeaderRedirectCount returns how many calls were sent on to a leader.
+	// GetLeaderRedirectCount returns the number of calls that were redirected to the leader.
 	GetLeaderRedirectCount() uint64
 
-	// GetConnectionCount returns how many connections stand.
+	// GetConnectionCount returns the number of open connections.
 	GetConnectionCount() int
 
-	// Reset sets every count back to zero, the number of connections too until
-	// it changes next.
+	// Reset sets all counters to zero. The connection count also reads as zero until it next
+	// changes.
 	Reset()
 
 	// Snapshot returns a copy of all counts, taken at one moment.
 	Snapshot() MetricsSnapshot
 }
 
-// MetricsSnapshot is what Metrics had counted at one moment. It belongs to the
-// caller.
+// MetricsSnapshot is a point-in-time copy of [Metrics]. The caller may modify it.
 type MetricsSnapshot struct {
 	// Operations holds the counts of each operation by its name.
 	Operations map[string]OperationMetrics
 
-	// LeaderRedirects is how many calls were sent on to a leader.
+	// LeaderRedirects is the number of calls that were redirected to the leader.
 	LeaderRedirects uint64
 
-	// Connections is how many connections stood.
+	// Connections is the number of open connections.
 	Connections int
 }
 
 // OperationMetrics are the counts of one operation.
 type OperationMetrics struct {
-	// Requests is how many calls ended, either way.
+	// Requests is the number of completed calls, successful or not.
 	Requests uint64
 
-	// Successes is how many of them succeeded.
+	// Successes is the number of calls that succeeded.
 	Successes uint64
 
-	// Failures is how many of them failed or were refused.
+	// Failures is the number of calls that failed or were rejected.
 	Failures uint64
 
-	// Retries is how many attempts were repeats.
+	// Retries is the number of retries.
 	Retries uint64
 
-	// Latency is how long all calls took together. It stops at 292 years, the longest Duration.
+	// Latency is the total duration of all calls. It saturates at the maximum Duration, about 292
+	// years.
 	Latency time.Duration
 
-	// MaxLatency is how long the slowest took.
+	// MaxLatency is the duration of the slowest call.
 	MaxLatency time.Duration
 }

@@ -31,15 +31,17 @@ const (
 // Once runs a scheduled job on one instance. Call it on all instances, at about the same
 // time. One of them runs fn. The others wait for it, and run fn only if it fails or dies.
 // Use it if another scheduler starts the job. Otherwise use
-// [github.com/raftlock/raftlock/schedule.Run], which also retries, and makes up missed runs.
+// [github.com/raftlock/raftlock/schedule.Run], which also retries, and catches up on missed runs.
 //
 //	ran, err := client.Once(ctx, c, "nightly-report", 20*time.Hour, report)
 //
-// After a success, fn does not run again for period, counted from the start of the run.
-// With one name for all runs, choose a period clearly shorter than the schedule: 20 h for a
-// nightly job. If the name has the date when the job was due, choose a longer one: 48 h.
-// Then a late run cannot suppress the next. The period is at least 1 s, and at most
-// the cluster's longest TTL (ErrInvalidTTL).
+// After a success, fn does not run again for period, counted from the start of that run. If all
+// runs use the same name, choose a period well below the job's interval, such as 20 h for a nightly
+// job. If the name includes the due date, a late run cannot suppress the next one, so choose a
+// longer period, such as 48 h. The period must be at least 1 s. If it exceeds the cluster's maximum
+// TTL, Once returns [ErrInvalidTTL].
+//
+// The results mean:
 //
 //	true, nil     fn ran here and succeeded
 //	false, nil    it had succeeded before, or succeeded elsewhere during this call
@@ -49,15 +51,15 @@ const (
 // fn gets a context and a fencing token, as in Do. Success means that fn returned nil
 // before its context ended.
 //
-// The job runs at least once, not exactly once: if the process dies right after fn has
-// returned, fn runs again. If that is a problem, store the date of the run in the same
-// transaction as its result, and check it first. Choose a period that is longer than the job
-// plus any network delay: a late record that comes and goes while a call waits counts for that call.
+// The job runs at least once, not exactly once: if the process dies right after fn returns, fn runs
+// again. To prevent duplicates, store the date of the run in the same transaction as its result,
+// and check it first. The period should exceed the job's duration plus any network delay. Otherwise
+// the delayed record of an earlier success can make a waiting call skip its run.
 //
-// Once holds the lock name while fn runs. The options are those of Hold, and apply to that
-// lock. It records a success by taking the lock name+":done", which nobody releases. To run
-// the job again sooner, release that lock by force. If Once does not call fn, it returns at
-// most 500 ms after the time of WithWait.
+// While fn runs, Once holds the lock with the given name. It takes the options of [Hold] for that
+// lock, except [Shared] and [Permits]. It records a success by acquiring the lock name+":done" and
+// letting it expire. To run the job again sooner, release that lock by force. If Once does not call
+// fn, it returns at most 500 ms after the limit set by [WithWait].
 func Once(ctx context.Context, c RaftLockClient, name string, period time.Duration, fn func(ctx context.Context, token int64) error, opts ...HoldOption) (ran bool, err error) {
 	o, err := optionsOf(c, name, opts)
 	switch {

@@ -15,40 +15,36 @@ import (
 	"github.com/raftlock/raftlock/internal/call/lease"
 )
 
-// AutoRenewer renews the lock of a handle in the background, until it is told
-// to stop or the lock is lost. All methods may be called from any number of
-// goroutines.
+// AutoRenewer renews the lock of a [LockHandle] in the background, until it is stopped or the lock
+// is lost. It is safe for concurrent use.
 type AutoRenewer interface {
-	// Start begins to renew. It returns at once; when ctx ends, so does the
-	// renewing. Only the first call starts anything.
+	// Start starts renewing in the background, until ctx ends. Only the first call has an effect.
 	Start(ctx context.Context)
 
-	// Stop ends the renewing and waits until it is over, or until ctx ends. It
-	// does not release the lock. It returns what Err returns, or the error of
-	// ctx.
+	// Stop stops renewing, and waits for the renewer to exit. It does not release the lock. It
+	// returns the result of Err, or ctx.Err() if ctx ends first.
 	Stop(ctx context.Context) error
 
-	// Done is closed, by the renewer, when it has ended for whatever reason.
+	// Done returns a channel that is closed when the renewer has stopped, for any reason.
 	Done() <-chan struct{}
 
-	// Err returns nil while the renewer runs, after Stop or the handle's Release,
-	// and after the context given to Start has ended. Otherwise it returns an
-	// error that is ErrLockLost. A renewal that fails is not an end: it is tried
-	// again for as long as the grant lasts.
+	// Err returns an error that wraps ErrLockLost if the renewer stopped because the lock was lost.
+	// It returns nil while the renewer is running, and if it was stopped by Stop, the handle's
+	// Release, or the context passed to Start. A failed renewal is retried until the lease expires.
 	Err() error
 }
 
-// AutoRenewerOption adjusts an AutoRenewer when it is made.
+// AutoRenewerOption configures [NewAutoRenewer].
 type AutoRenewerOption func(*AutoRenewerOptions)
 
-// AutoRenewerOptions is what the options of an AutoRenewer set.
+// AutoRenewerOptions holds the settings that an [AutoRenewerOption] can change.
 type AutoRenewerOptions struct {
-	// Clock tells the renewer when to renew; nil means the clock of the client.
+	// Clock schedules the renewals. If it is nil, the client's clock is used.
 	Clock clockwork.Clock
 }
 
-// WithClock has an AutoRenewer wait by the given clock instead of that of its
-// client, for tests that move time by hand. Nil changes nothing.
+// WithClock makes an [AutoRenewer] schedule its renewals with the given clock, for tests that
+// advance time manually. A nil clock is ignored.
 func WithClock(clock clockwork.Clock) AutoRenewerOption {
 	return func(o *AutoRenewerOptions) {
 		if clock != nil {
@@ -57,19 +53,19 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 	}
 }
 
-// NewAutoRenewer returns a renewer of a handle's lock, which does nothing before
-// Start. Every interval it renews, to last for another ttl each time. The interval
-// must be shorter than ttl, and a third of it is a good choice. A longer one leaves
-// less time for retries: one member that hangs can then cost the lock.
+// NewAutoRenewer returns a renewer for the handle's lock. After Start, it renews the lock for ttl
+// at every interval. The interval must be shorter than ttl; a third is a good choice. A longer
+// interval leaves less time for retries, so one stalled member can cause the loss of the lock.
 //
-// Whatever the interval, it waits for at most two thirds of the time that a grant has left.
-// It renews after one third if the grant has clearly less left than ttl, or if the
-// interval leaves less than 50 ms for the answer.
+// Regardless of the interval, the renewer waits at most two thirds of the grant's remaining time.
+// It waits only one third if much less than ttl remains, or if the interval would leave less than
+// 50 ms for the response.
 //
-// It cannot see when a wrapped handle, or one of your own, gets a new grant. So start it
-// after the Acquire of such a handle, or acquire for at least ttl.
+// The renewer cannot detect when a wrapped or custom handle gets a new grant. With such a handle,
+// call Start after Acquire, or acquire the lock for at least ttl.
 //
-// Errors: ErrInvalidArgument, and ErrInvalidTTL when ttl is not positive.
+// It returns [ErrInvalidTTL] if ttl is not positive, and [ErrInvalidArgument] for other invalid
+// arguments.
 func NewAutoRenewer(handle LockHandle, interval, ttl time.Duration, opts ...AutoRenewerOption) (AutoRenewer, error) {
 	const op = "NewAutoRenewer"
 	switch {

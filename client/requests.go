@@ -2,223 +2,223 @@ package client
 
 import "time"
 
-// AcquireRequest asks for a lock.
+// AcquireRequest holds the arguments of Acquire.
 type AcquireRequest struct {
 	// LockID names the lock: 1 to 256 bytes of UTF-8 without control
 	// characters.
 	LockID string
 
-	// ClientID names the running process that asks, with the same bounds. See
-	// NewClientID.
+	// ClientID identifies the calling process, and has the same limits as LockID. See NewClientID.
 	ClientID string
 
-	// TTL is how long the grant lasts unless it is renewed. Zero means the
-	// cluster's default (30 s). Out of bounds (100 ms to 31 days): ErrInvalidTTL.
+	// TTL is how long the grant lasts unless it is renewed. Zero selects the cluster's default,
+	// normally 30 s. A value outside the cluster's limits, normally 100 ms to 31 days, causes
+	// ErrInvalidTTL.
 	//
-	// Without a RequestID, a call joins an earlier wait of its ClientID, even one that
-	// was cancelled shortly before. The grant then has the TTL and metadata of that
-	// wait, and may be shorter. Check Lock.ExpiresAt, or give the call a RequestID.
+	// A call without a RequestID shares any existing queue entry of its ClientID, even one that was
+	// just cancelled. The grant then has that entry's metadata and TTL, which may be shorter. Check
+	// Lock.ExpiresAt, or set a RequestID.
 	TTL time.Duration
 
-	// Wait says whether to join the queue when the lock is held.
+	// Wait makes the call wait in the queue if the lock is held.
 	Wait bool
 
-	// WaitTimeout bounds the stay in the queue. Zero means the cluster's
-	// default (60 s). The limit is 24 h, unless the cluster has another one.
-	// It means nothing when Wait is false.
-	// After a lost attempt, a default wait without a RequestID may end with a
-	// shorter one of the same ClientID.
-	// Like a TTL, it can be paused while the cluster commits nothing.
-	// Calls of one ClientID without a RequestID share one wait. It can last for
-	// the longest of their timeouts, even that of a call that was cancelled
-	// shortly before. A first attempt that arrives late starts that wait's timeout
-	// again. For a bound of its own, give a call a RequestID.
+	// WaitTimeout limits the time in the queue, and is ignored unless Wait is set. Zero selects the
+	// cluster's default, normally 60 s. The maximum is 24 h, unless the cluster sets another. Like
+	// a TTL, the timeout can be paused while the cluster cannot commit.
+	//
+	// Set a RequestID if the call needs its own timeout. Without one, all calls of a ClientID share
+	// a queue entry, with these effects:
+	//
+	//   - The wait can last for the longest of their timeouts, even that of a call that was just
+	//     cancelled.
+	//   - A first attempt that arrives late restarts the timeout.
+	//   - After a lost attempt, a call with the default timeout may time out together with a
+	//     shorter call.
 	WaitTimeout time.Duration
 
-	// Priority orders the queue: higher first, equal ones in order of arrival.
-	// −1000 to 1000, 0 by default.
+	// Priority orders the queue, and ranges from −1000 to 1000. Higher priorities are served first,
+	// and equal ones in order of arrival.
 	Priority int32
 
-	// Metadata stays with the grant and is shown to whoever looks at the lock:
-	// at most 32 entries, keys of 1 to 64 bytes, values of up to 256.
+	// Metadata is stored with the grant, and is visible to anyone who inspects the lock. It may
+	// have up to 32 entries, with keys of 1 to 64 bytes and values of up to 256 bytes.
 	Metadata map[string]string
 
-	// RequestID names this call over all its attempts, up to 128 bytes. Calls
-	// with the same ClientID and different RequestIDs exclude each other; a
-	// call that is repeated with its RequestID gets its own grant back. Empty
-	// is a value like any other.
+	// RequestID identifies this call across its retries, in up to 128 bytes. Use a new one for each
+	// call. Calls with the same ClientID and different RequestIDs exclude each other. Calls with
+	// the same ClientID and RequestID, even an empty one, count as one holder: each gets the same
+	// grant, and each can release it.
 	//
-	// Use a new one for each call. Calls with the same one are one holder: each
-	// can get the grant, and each can release it.
+	// A cancelled call is withdrawn, which removes its waiter or releases its grant. The grant is
+	// kept in two cases:
 	//
-	// A cancelled call is withdrawn, which ends its wait or grant. A grant stays if
-	// another client has asked for it, too, even if no caller uses it. It also
-	// stays if this client has returned it, unless the cancelled call's Attempt
-	// is above 1. The clients of one Node count as one. A client that leaves thousands
-	// of grants unreleased may count as another one in a later call.
+	//   - Another client has sent the same request, even if no caller uses the grant. All clients
+	//     of one Node count as one client. A client that leaves thousands of grants unreleased may
+	//     count as a different one in a later call.
+	//   - This client has already returned the grant to a caller, and the cancelled call's Attempt
+	//     is at most 1.
 	//
-	// A withdrawal can end any grant of its RequestID while a member or client runs a
-	// version from before this rule. The same holds if the cluster has never used
-	// the rule, and the leader has not reached every member since it started.
+	// Older versions lack these exceptions, so a withdrawal can release any grant with its
+	// RequestID while a member or client runs one. The same is true if the cluster has never
+	// applied an exception, and the leader has not reached every member since it started.
 	RequestID string
 
-	// Attempt counts the attempts of this call from 1; zero means unknown. The
-	// clients of this project count those that may have been applied. Set it to 2 if
-	// you repeat a call after ErrOutcomeUnknown. Otherwise the repeat can be refused,
-	// and the earlier call can still arrive and get the lock.
+	// Attempt numbers the attempts of this call, starting at 1. Zero means unknown. raftlock's
+	// clients count only attempts that may have been applied. Set it to 2 when you retry after
+	// ErrOutcomeUnknown. Otherwise the retry can be rejected, while the earlier attempt can still
+	// arrive and acquire the lock.
 	Attempt int32
 
-	// Weight is how much of the lock the grant takes, and Limit how much all
-	// holders may take together while it lasts. Zero means 1, and Weight is at most
-	// Limit. If they are equal, the holder is alone. Otherwise the grant is a share,
-	// and needs a RequestID. See Shared and Permits.
+	// Weight is the number of permits to acquire, and Limit is the number that all holders may have
+	// in total while this grant lasts. For both, zero means 1. Weight must not exceed Limit. If
+	// they are equal, the lock is exclusive. Otherwise it is shared, and RequestID is required. See
+	// Shared and Permits.
 	Weight, Limit int32
 }
 
-// ReleaseRequest gives a lock back.
+// ReleaseRequest holds the arguments of Release.
 type ReleaseRequest struct {
 	// LockID names the lock.
 	LockID string
 
-	// ClientID is the one that the lock was acquired with.
+	// ClientID is the ID that acquired the lock.
 	ClientID string
 
-	// Version is the one of the grant (Lock.Version).
+	// Version is the grant's fencing token, from Lock.Version.
 	Version int64
 
-	// Force ends the grant of somebody else. Set ClientID and Version as GetLockInfo
-	// shows them. Over the network this needs the permission "force", and goes
-	// into the member's audit log.
+	// Force releases another client's grant. Set ClientID and Version to the values that
+	// GetLockInfo returns. For a remote client, this requires the "force" permission, and is
+	// recorded in the member's audit log.
 	Force bool
 
-	// Reason tells the audit log why the release is forced. The log keeps 512 characters.
+	// Reason explains a forced release in the audit log, which keeps the first 512 characters.
 	Reason string
 }
 
-// RenewRequest prolongs a grant.
+// RenewRequest holds the arguments of Renew.
 type RenewRequest struct {
 	// LockID names the lock.
 	LockID string
 
-	// ClientID is the one that the lock was acquired with.
+	// ClientID is the ID that acquired the lock.
 	ClientID string
 
-	// Version is the one of the grant (Lock.Version). Renewing keeps it.
+	// Version is the grant's fencing token, from Lock.Version. A renewal does not change it.
 	Version int64
 
-	// NewTTL is how long the grant lasts from now on. Zero and anything else
-	// out of bounds (100 ms to 31 days): ErrInvalidTTL.
+	// NewTTL is how long the grant should last from now. Zero, or a value outside the cluster's
+	// limits, causes ErrInvalidTTL. The limits are normally 100 ms to 31 days.
 	NewTTL time.Duration
 }
 
-// GetLockInfoRequest asks about one lock.
+// GetLockInfoRequest holds the arguments of GetLockInfo.
 type GetLockInfoRequest struct {
 	// LockID names the lock.
 	LockID string
 
-	// IncludeWaiters asks for the queue and the list of holders, too.
+	// IncludeWaiters adds the lists of waiters and holders to the result.
 	IncludeWaiters bool
 
-	// Version picks one holder of a shared lock. If a holder has this token,
-	// LockInfo describes that holder. Otherwise it describes the first.
+	// Version selects which holder of a shared lock the result describes, by its fencing token. If
+	// no holder has this token, the result describes the first holder.
 	Version int64
 }
 
-// GetLocksRequest asks for a list of locks.
+// GetLocksRequest holds the arguments of GetLocks.
 type GetLocksRequest struct {
 	// Filter selects the locks; nil selects all.
 	Filter *LockFilter
 
-	// Limit bounds the size of the answer. Zero gathers everything; otherwise
-	// at most Limit locks come back, fewer if the answer would get too large,
-	// and HasMore says whether some are left.
+	// Limit is the maximum number of locks to return. Zero returns all of them. A page can be
+	// shorter than Limit if the response would be too large, so check HasMore.
 	Limit int32
 
-	// Offset skips that many of the locks that match. Locks that come and go
-	// between two calls shift the rest, so that some may be seen twice and some
-	// not at all: StartAfter is not subject to that.
+	// Offset is the number of matching locks to skip. If locks are added or removed between calls,
+	// paging by Offset can repeat or miss locks. StartAfter avoids that.
 	Offset int32
 
-	// IncludeWaiters asks for the queue and the holders of each lock, too.
+	// IncludeWaiters adds each lock's waiters and holders to the result.
 	IncludeWaiters bool
 
-	// StartAfter begins the list behind this LockID. Pass the last one of a
-	// page to get the next: no lock that stands is repeated or skipped.
+	// StartAfter starts the list after this LockID. To get the next page, pass the last LockID of
+	// the previous one. A lock that exists throughout is neither repeated nor skipped.
 	StartAfter string
 
-	// After is the Revision of an earlier answer. With it, the answer has only the
-	// locks that were granted or freed since; see GetLocksResult.Since. Filter may
-	// have a LockIDPattern only. Watch does all this for you.
+	// After is the Revision of an earlier result. If it is set, the call returns only the locks
+	// that were granted or freed since then; see GetLocksResult.Since. Filter may then set only
+	// LockIDPattern. Most programs should use Watch instead.
 	After int64
 
-	// Wait says how long to wait for a change if there is none yet, at most an hour.
-	// Members of an older build refuse more than a minute. On a gRPC server of the
-	// member's host, a wait of more than a minute ends after 3 s.
-	// Zero does not wait. It means nothing without After or LockFilter.Wanted.
+	// Wait is how long to block if there is no change yet, up to one hour. Zero returns
+	// immediately. It is ignored unless After or LockFilter.Wanted is set.
+	//
+	// Older members reject a wait of more than a minute. If the member is registered on its host
+	// program's own gRPC server, such a wait returns after 3 s.
 	Wait time.Duration
 
-	// Uncounted says that you do not need TotalMatching, which may then be 0. The member
-	// searches only as far as the page reaches. It means nothing with After.
+	// Uncounted lets the member stop searching at the end of the page. TotalMatching may then be 0.
+	// It is ignored if After is set.
 	Uncounted bool
 }
 
-// EnqueueWaiterRequest joins the queue of a lock.
+// EnqueueWaiterRequest holds the arguments of EnqueueWaiter.
 type EnqueueWaiterRequest struct {
 	// LockID names the lock.
 	LockID string
 
-	// ClientID names the running process that waits.
+	// ClientID identifies the waiting process.
 	ClientID string
 
-	// Timeout bounds the stay in the queue. Zero means the cluster's default
-	// (60 s); at most 24 h.
+	// Timeout limits the time in the queue, up to 24 h. Zero selects the cluster's default,
+	// normally 60 s.
 	Timeout time.Duration
 
 	// Priority orders the queue: higher first, −1000 to 1000.
 	Priority int32
 
-	// Version is the caller's own mark of this wait, for CancelWait to name. It
-	// is not a fencing token.
+	// Version is a number of your choice that identifies this wait to CancelWait. It is not a
+	// fencing token.
 	Version int64
 }
 
-// CancelWaitRequest leaves the queue of a lock.
+// CancelWaitRequest holds the arguments of CancelWait.
 type CancelWaitRequest struct {
 	// LockID names the lock.
 	LockID string
 
-	// ClientID is the one that waits.
+	// ClientID identifies the waiter.
 	ClientID string
 
-	// Version is the mark given to EnqueueWaiter. Zero ends the wait whatever
-	// its mark.
+	// Version is the value that was passed to EnqueueWaiter. Zero matches any wait.
 	Version int64
 
-	// RequestID withdraws the Acquire that carries it: a wait ends, a grant
-	// that it won meanwhile ends too, and a late attempt of it is refused with
-	// ErrNotWaiting. Empty means the plain wait of ClientID.
+	// RequestID selects the Acquire to withdraw. Its waiter is removed, any grant that it has got
+	// is released, and its late attempts fail with ErrNotWaiting. If it is empty, the call cancels
+	// the ClientID's wait that has no RequestID.
 	RequestID string
 }
 
-// BackoffAdviceRequest asks how to pace attempts on a lock.
+// BackoffAdviceRequest holds the arguments of GetBackoffAdvice.
 type BackoffAdviceRequest struct {
 	// LockID names the lock.
 	LockID string
 }
 
-// GetStatusRequest asks a member for its state.
+// GetStatusRequest holds the arguments of GetStatus.
 type GetStatusRequest struct {
-	// IncludeReplicationDetails asks how far each peer has come. Only the
-	// leader knows.
+	// IncludeReplicationDetails adds each peer's replication progress to the result. Only the
+	// leader reports it.
 	IncludeReplicationDetails bool
 
-	// IncludeMembers has the member ask all other members how they are. That takes
-	// up to a second when one of them does not answer.
+	// IncludeMembers adds the status of all members to the result. That takes up to a second if one
+	// of them is unreachable.
 	IncludeMembers bool
 }
 
-// HealthRequest asks a member whether it can serve.
+// HealthRequest holds the arguments of Health.
 type HealthRequest struct {
-	// ServiceName says which service is meant; empty is the whole member.
+	// ServiceName is the service to check. If it is empty, the whole member is checked.
 	ServiceName string
 }

@@ -2,111 +2,109 @@ package client
 
 import "time"
 
-// AcquireResult answers an AcquireRequest. It comes with the refusals too,
-// beside the error.
+// AcquireResult is the result of Acquire. A rejected call returns both a result and an error.
 type AcquireResult struct {
-	// Acquired says whether the caller holds the lock.
+	// Acquired reports whether the caller holds the lock.
 	Acquired bool
 
-	// Lock is the grant, nil without one.
+	// Lock is the grant, or nil if the lock was not acquired.
 	Lock *Lock
 
-	// BackoffAdvice says when to try again; set when the lock is held by
-	// another and the call did not wait.
+	// BackoffAdvice suggests when to retry. It is set if another caller holds the lock, and the
+	// call did not wait.
 	BackoffAdvice *BackoffAdvice
 
-	// QueuePosition is the place in the queue, 0 being its front.
+	// QueuePosition is the position in the lock's queue, starting at 0.
 	QueuePosition int32
 
-	// EstimatedWaitDuration is a guess of the time until the grant.
+	// EstimatedWaitDuration is a rough estimate of the time until the lock is granted.
 	EstimatedWaitDuration time.Duration
 
-	// Error says why the lock was refused, nil if it was not.
+	// Error describes why the call failed. It is nil on success.
 	Error *ErrorDetail
 
-	// Remaining is what the cluster said was left of the grant, or 0 if it could not tell.
-	// It is close to the TTL, also after a wait. It is less if an earlier attempt got the grant.
-	// Use it to choose a margin. For the end itself, use Lock.ExpiresAt.
+	// Remaining is the grant's remaining TTL as reported by the cluster, or 0 if it is unknown. It
+	// is close to the full TTL even after a wait, but shorter if an earlier attempt acquired the
+	// lock. Use it to choose a safety margin, and use Lock.ExpiresAt for the expiry itself.
 	Remaining time.Duration
 }
 
-// ReleaseResult answers a ReleaseRequest.
+// ReleaseResult is the result of Release.
 type ReleaseResult struct {
-	// Released says whether the grant is over by this call.
+	// Released reports whether this call released the grant.
 	Released bool
 
-	// WaiterPromoted says whether the first of the queue holds the lock now.
-	// If the answer to an attempt was lost, it can be false although a waiter got the lock.
+	// WaiterPromoted reports whether the first waiter now holds the lock. If the response to an
+	// earlier attempt was lost, it can be false even though a waiter got the lock.
 	WaiterPromoted bool
 
-	// Error says why nothing was released, nil if it was.
+	// Error describes why the call failed. It is nil on success.
 	Error *ErrorDetail
 }
 
-// RenewResult answers a RenewRequest.
+// RenewResult is the result of Renew.
 type RenewResult struct {
-	// Renewed says whether the grant stands and lasts at least as long as
-	// asked.
+	// Renewed reports whether the grant is still valid, and lasts at least as long as requested.
 	Renewed bool
 
-	// Lock is the grant with its end as it is now, nil if it is lost.
+	// Lock is the grant with its new expiry, or nil if the renewal failed.
 	Lock *Lock
 
-	// Error says why the grant was not renewed, nil if it was.
+	// Error describes why the call failed. It is nil on success.
 	Error *ErrorDetail
 }
 
-// GetLocksResult answers a GetLocksRequest.
+// GetLocksResult is the result of GetLocks.
 type GetLocksResult struct {
 	// Locks are ordered by LockID.
 	Locks []*LockInfo
 
-	// TotalMatching counts all locks that the filter selects, on this page or
-	// not.
+	// TotalMatching is the number of locks that match the filter, across all pages.
 	TotalMatching int32
 
-	// HasMore says whether locks that match follow behind the last one here.
+	// HasMore reports whether more matching locks follow this page.
 	HasMore bool
 
-	// Revision names the state that the answer shows. It grows with each grant and
-	// each end of a grant, and is the same on all members. If you ask for pages
-	// yourself, keep the first one's. It is 0 from a member of an older build.
+	// Revision identifies the state of the lock table that this result shows. It increases whenever
+	// a grant starts or ends, and is the same on all members. If you fetch pages yourself, keep the
+	// first page's Revision. Older members return 0.
 	Revision int64
 
-	// Since equals the request's After if Locks are all changes since then. It is 0
-	// if the member does not remember so far back. Then Locks are all locks that
-	// match, and a missing one is free.
+	// Since equals the request's After if Locks contains the changes since that revision. It is 0
+	// if the member no longer has those changes. Locks is then a full list of the matching locks,
+	// and any lock that it omits is free.
 	Since int64
 
-	// Scope is a hash of what the caller may see, and 0 if it sees all. If it differs from
-	// that of the last answer, the permissions have changed: ask again without After.
-	// It is -1 if they changed between two pages of this answer.
+	// Scope is a hash of the caller's read permissions, or 0 if the caller may see all locks. If it
+	// differs from the previous result's, the permissions have changed, so repeat the call without
+	// After. It is -1 if they changed between two pages of this result.
 	Scope int64
 
-	// ByTokens says that the member has applied LockFilter.Wanted.
+	// ByTokens reports whether the member applied LockFilter.Wanted. Older members ignore that
+	// field.
 	ByTokens bool
 }
 
-// EnqueueResult answers an EnqueueWaiterRequest.
+// EnqueueResult is the result of EnqueueWaiter.
 type EnqueueResult struct {
-	// Enqueued says whether the caller waits, or was granted the lock at once.
+	// Enqueued reports whether the caller was queued, or was granted the lock immediately.
 	Enqueued bool
 
-	// Position is the place in the queue at that moment, 0 being its front.
+	// Position is the queue position at the time of the call, starting at 0.
 	Position int32
 
-	// EstimatedWaitDuration is a guess of the time until the grant.
+	// EstimatedWaitDuration is a rough estimate of the time until the lock is granted.
 	EstimatedWaitDuration time.Duration
 
-	// Error says why the caller is not in the queue, nil if it is.
+	// Error describes why the call failed. It is nil on success.
 	Error *ErrorDetail
 }
 
-// CancelWaitResult answers a CancelWaitRequest.
+// CancelWaitResult is the result of CancelWait.
 type CancelWaitResult struct {
-	// Cancelled says whether the wait is over by this call.
+	// Cancelled reports whether this call cancelled the wait.
 	Cancelled bool
 
-	// Error says why it is not, nil if it is.
+	// Error describes why the call failed. It is nil on success.
 	Error *ErrorDetail
 }

@@ -8,39 +8,38 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// RetryPolicy says when and how often a client repeats a call that failed. One
-// retry is one pass over all endpoints. A refusal by the cluster (the lock is
-// held, the token is old, …) is final and never repeated, whatever the policy.
+// RetryPolicy controls how a client retries failed calls. One retry is one pass over all endpoints.
+// A call that the cluster rejects, for example because the lock is held or the token is stale, is
+// never retried.
 type RetryPolicy struct {
-	// MaxRetries is how many times a call is repeated after its first attempt.
-	// Default 3; 0 is none. If a wait is interrupted after 100 ms or more, its
-	// retries do not count in the 2 s for which the cluster keeps its place.
+	// MaxRetries is the maximum number of retries after the first attempt. The default is 3, and 0
+	// disables retries. If a wait is interrupted after 100 ms or more, the cluster keeps its queue
+	// position for 2 s, and retries during that time do not count.
 	MaxRetries int
 
-	// InitialBackoff is the pause before the first repeat. Default 100 ms.
-	// A renewal may be repeated without a pause, because its TTL is running.
+	// InitialBackoff is the delay before the first retry. The default is 100 ms. Renewals may be
+	// retried without a delay, because their lease is running out.
 	InitialBackoff time.Duration
 
-	// MaxBackoff is the longest pause. Default 5 s. A call that may stand in a
-	// queue pauses 1 s at most, since the cluster keeps its place for 2 s.
+	// MaxBackoff is the maximum delay between retries. The default is 5 s. A call that may be
+	// queued waits at most 1 s, because the cluster keeps its queue position for only 2 s.
 	MaxBackoff time.Duration
 
-	// BackoffMultiplier is by how much each pause is longer than the one
-	// before. Default 2; below 1 the pauses shrink.
+	// BackoffMultiplier is the factor by which the delay grows after each retry. The default is 2.
+	// A value below 1 shrinks the delay.
 	BackoffMultiplier float64
 
-	// JitterFactor is the share of each pause that is random, 0 to 1, so that
-	// clients that failed together do not come back together. Default 0.1.
+	// JitterFactor is the fraction of each delay to randomize, from 0 to 1, so that clients do not
+	// all retry at once. The default is 0.1.
 	JitterFactor float64
 
-	// RetryableErrors are the codes that a call is repeated on. Default:
-	// NO_LEADER, NOT_LEADER, UNAVAILABLE, TIMEOUT; none: no call is.
+	// RetryableErrors lists the error codes that cause a retry. The default is NO_LEADER,
+	// NOT_LEADER, UNAVAILABLE and TIMEOUT. If it is empty, no call is retried.
 	RetryableErrors []pb.ErrorCode
 }
 
-// DefaultRetryPolicy returns the policy of a client that was given none: it
-// bears with a change of the leader and with a member that is gone. The caller
-// may change every part of it.
+// DefaultRetryPolicy returns the default policy, which tolerates a leader change or a failed
+// member. The caller may modify it.
 func DefaultRetryPolicy() RetryPolicy { return RetryPolicy(retry.DefaultPolicy()) }
 
 // isZero reports whether nothing of the policy was written.

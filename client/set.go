@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// And takes these locks, too: all of them or none.
+// And acquires additional locks in the same call. The call gets all of the locks or none.
 //
 //	err := client.Do(ctx, c, "account/17", transfer, client.And("account/42"))
 //
-// The locks are taken one after the other, in the order of their names. So two calls
-// with And never wait for each other in a circle. A Hold inside another one can: give it
-// WithWait. A name that comes twice counts once. With Shared or Permits, the error is
-// ErrInvalidArgument.
+// The locks are acquired one by one in name order, so two calls with And cannot deadlock. Nested
+// calls of [Hold] can, so give those a [WithWait]. Duplicate names are ignored. Combining And with
+// [Shared] or [Permits] causes [ErrInvalidArgument].
 //
-// The other options apply to each lock. The time of WithWait is for all of them together.
-// After a timeout, Hold waits up to 500 ms more to release those that it got.
-// If one expires while Hold waits for the next, Hold tries again for the rest of that time.
-// Without WithWait, or after a forced release, the error is ErrLockLost.
+// WithWait limits the total wait, and the other options apply to each lock. After a timeout, Hold
+// takes up to 500 ms more to release the locks that it has acquired. If one lock expires while Hold
+// waits for the next, Hold starts over within the remaining time. Without WithWait, or after a
+// forced release, it returns [ErrLockLost] instead.
 //
-// If one lock is lost later, the work's context ends. The others are kept until Release.
+// If any lock is lost later, the work's context is cancelled. The other locks stay held until they
+// are released.
 func And(lockIDs ...string) HoldOption {
 	return func(o *holdOptions) { o.and = append(o.and, lockIDs...) }
 }

@@ -2,38 +2,38 @@ package client
 
 import "math"
 
-// Unlimited is the Limit of Shared: any number of holders, up to the 10 000 that a
-// lock can have.
+// Unlimited is the Limit that [Shared] uses. It allows any number of holders, up to the maximum of
+// 10 000 per lock.
 const Unlimited = math.MaxInt32
 
-// Shared holds the lock together with other readers. A call without the option is
-// a writer: it waits until all readers have left, and holds the lock alone.
+// Shared acquires a read lock, which other readers can hold at the same time. A call without this
+// option is a writer: it waits for all readers to release the lock, and holds it exclusively.
 //
 //	client.Do(ctx, c, "catalog", read, client.Shared())
 //	client.Do(ctx, c, "catalog", rewrite)
 //
-// Readers and writers wait in one queue. A reader that comes after a waiting writer
-// waits behind it. So do not take a lock again while you hold it shared: you may wait
-// for a writer that waits for you.
+// Readers and writers wait in one queue, so a reader that arrives after a waiting writer queues
+// behind it. Do not acquire a lock again while you hold it as a reader, because that can deadlock.
+// A read lock cannot be upgraded: release it, acquire the write lock, and read your data again.
 //
 // Each reader has its own token. To fence a resource, send Held.Lock().Floor with
 // the token, and check both with fence.Guard.Admit.
 //
-// All members must run a build that knows shares. Until they do, the error is
-// ErrUnavailable with the detail "upgrade". A cluster's first share can also get that
-// error while a member is down or joining.
+// All members must run a version that supports shared locks. Until they do, the call fails with
+// [ErrUnavailable], and ClientError.Details has the key "upgrade". A cluster's first shared lock
+// can also fail that way while a member is down or joining.
 //
-// If Hold times out on a lock with over 64 holders and waiters, its error can name another
-// holder, although only the answer was late. Then try again.
+// If [Hold] times out on a lock with more than 64 holders and waiters, its error can blame another
+// holder even though the response was merely late. Retry in that case.
 func Shared() HoldOption { return Permits(1, Unlimited) }
 
-// Permits uses the lock as a semaphore: it takes weight of limit permits.
+// Permits uses the lock as a semaphore with limit permits, and acquires weight of them.
 //
 //	client.Do(ctx, c, "encoder", encode, client.Permits(1, 5)) // at most 5 at a time
 //
-// Nobody has to create the semaphore. Each holder brings its limit, and the smallest
-// limit of the holders counts. What Shared says about the queue, tokens and upgrades
-// holds here too. Unless 1 ≤ weight ≤ limit, the error is ErrInvalidArgument.
+// The semaphore does not need to be created first. If holders pass different limits, the smallest
+// applies. Queueing, fencing tokens and version requirements are the same as for [Shared]. The call
+// fails with [ErrInvalidArgument] unless 1 ≤ weight ≤ limit.
 func Permits(weight, limit int32) HoldOption {
 	return func(o *holdOptions) {
 		if weight < 1 || weight > limit {

@@ -2,15 +2,15 @@ package client
 
 import "time"
 
-// ClusterStatus is what one member knows about itself and its cluster.
+// ClusterStatus is one member's view of itself and its cluster.
 type ClusterStatus struct {
-	// RaftStatus is the raft group as that member sees it.
+	// RaftStatus is the member's raft state.
 	RaftStatus *RaftStatus
 
-	// LockStats counts over the table of locks.
+	// LockStats holds statistics about the lock table.
 	LockStats *LockManagerStats
 
-	// Health says whether that member can serve.
+	// Health reports whether the member can serve requests.
 	Health *HealthStatus
 
 	// Members are all members, ordered by name, if IncludeMembers was set. Members
@@ -18,40 +18,40 @@ type ClusterStatus struct {
 	Members []*MemberStatus
 }
 
-// MemberStatus is what one member says about itself, or why it says nothing. It
-// can be a second old.
+// MemberStatus is the status that a member reports, or the reason why it is unreachable. It can be
+// up to a second old.
 type MemberStatus struct {
 	// Name is the member's name.
 	Name string
 
-	// Role is Leader, Follower, Candidate or Learner. It is empty if the member does
-	// not answer. With Join, an instance that is no member has the role Client.
+	// Role is Leader, Follower, Candidate or Learner, or empty if the member is unreachable. With
+	// Join, a non-member instance has the role Client.
 	Role string
 
-	// Answers reports whether it answered the member that was asked.
+	// Answers reports whether this member responded to the member that handled the call.
 	Answers bool
 
-	// Problem says why it does not answer, or cannot serve. It is empty if it serves.
+	// Problem explains why the member is unreachable or cannot serve. It is empty if the member is
+	// serving.
 	Problem string
 
-	// Warnings say what will break next, such as a slow disk.
+	// Warnings lists conditions that may lead to a failure, such as a slow disk.
 	Warnings []string
 
-	// LagKnown reports whether the leader has told the Lag.
+	// LagKnown reports whether Lag is valid. Only the leader can measure it.
 	LagKnown bool
 
-	// Lag is how many log entries the member lacks.
+	// Lag is the number of log entries by which the member is behind the leader.
 	Lag uint64
 
-	// DiskLatency is how long its recent writes to the log took, on average.
+	// DiskLatency is the average duration of the member's recent log writes.
 	DiskLatency time.Duration
 
-	// Version is its version of raftlock.
+	// Version is the member's raftlock version.
 	Version string
 }
 
-// RaftStatus is the raft group as one member sees it. Members may differ by
-// what has not reached them yet.
+// RaftStatus is one member's raft state. It can differ between members because of replication lag.
 type RaftStatus struct {
 	// NodeID names the member that answered.
 	NodeID string
@@ -59,110 +59,111 @@ type RaftStatus struct {
 	// Role is Leader, Follower or Candidate.
 	Role string
 
-	// Term is its raft term.
+	// Term is the member's current raft term.
 	Term uint64
 
-	// LeaderID names the leader that it knows, empty when it knows none.
+	// LeaderID is the name of the leader, or empty if the member knows none.
 	LeaderID string
 
-	// LastLogIndex is the last entry of its log.
+	// LastLogIndex is the index of the last entry in the member's log.
 	LastLogIndex uint64
 
-	// LastLogTerm is the term of that entry.
+	// LastLogTerm is the term of the entry at LastLogIndex.
 	LastLogTerm uint64
 
-	// CommitIndex is the last entry that it knows to be committed.
+	// CommitIndex is the index of the last entry that the member knows to be committed.
 	CommitIndex uint64
 
-	// LastApplied is the last entry that went into its table.
+	// LastApplied is the index of the last entry that was applied to the member's lock table.
 	LastApplied uint64
 
-	// SnapshotIndex is the last entry that its newest snapshot covers, 0 if
-	// there is none.
+	// SnapshotIndex is the index of the last entry in the newest snapshot, or 0 if there is no
+	// snapshot.
 	SnapshotIndex uint64
 
-	// SnapshotTerm is the term of that entry.
+	// SnapshotTerm is the term of the entry at SnapshotIndex.
 	SnapshotTerm uint64
 
-	// Replication is how far each peer has come, by the peer's name. Only the
-	// leader fills it, and only when asked.
+	// Replication maps each peer's name to its replication progress. Only the leader sets it, and
+	// only with IncludeReplicationDetails.
 	Replication map[string]*PeerState
 }
 
-// PeerState is how the leader sees one peer.
+// PeerState is a peer's replication progress, as seen by the leader.
 type PeerState struct {
-	// NextIndex is the next entry to send.
+	// NextIndex is the index of the next log entry to send to the peer.
 	NextIndex uint64
 
-	// MatchIndex is the last entry that the peer is known to have. It is
-	// smaller than NextIndex.
+	// MatchIndex is the index of the last log entry that the peer is known to have. It is less than
+	// NextIndex.
 	MatchIndex uint64
 
-	// IsActive says whether the peer answers.
+	// IsActive reports whether the peer is responding.
 	IsActive bool
 
-	// LastActiveAt is when it last did, by the leader's wall clock.
+	// LastActiveAt is when the peer last responded, according to the leader's wall clock.
 	LastActiveAt time.Time
 
-	// SnapshotInProgress says whether a snapshot is on its way.
+	// SnapshotInProgress reports whether a snapshot is being sent to the peer.
 	SnapshotInProgress bool
 
 	// ReplicationLag is how many entries the peer is behind.
 	ReplicationLag uint64
 }
 
-// LockManagerStats counts over the table of locks. The last minute goes by wall clocks. So it is
-// wrong if this member's clock differs from the leader's, or if one of them was just set.
+// LockManagerStats holds statistics about the lock table. Values for the last minute use wall
+// clocks, so they are wrong if the member's clock differs from the leader's, or if either was just
+// adjusted.
 type LockManagerStats struct {
-	// ActiveLocksCount is how many locks are held.
+	// ActiveLocksCount is the number of held locks.
 	ActiveLocksCount int32
 
-	// TotalWaitersCount is how many requests wait, over all queues.
+	// TotalWaitersCount is the number of queued requests across all locks.
 	TotalWaitersCount int32
 
-	// ContestedLocksCount is how many locks somebody waits for.
+	// ContestedLocksCount is the number of locks that have waiters.
 	ContestedLocksCount int32
 
-	// AverageHoldDuration is how long the grants that ended in the last minute
-	// had stood, by the leaders' wall clocks; 0 when none did.
+	// AverageHoldDuration is the average duration of the grants that ended in the last minute,
+	// according to the leader's wall clock. It is 0 if none ended.
 	AverageHoldDuration time.Duration
 
-	// AcquisitionRatePerSecond is how many grants there were in the last minute,
-	// divided by its seconds; by fewer for a member that has run for less.
+	// AcquisitionRatePerSecond is the number of grants per second, averaged over the last minute,
+	// or over the member's uptime if that is shorter.
 	AcquisitionRatePerSecond float64
 
-	// ReleaseRatePerSecond is the same for grants that were given back.
+	// ReleaseRatePerSecond is the number of releases per second, averaged like
+	// AcquisitionRatePerSecond.
 	ReleaseRatePerSecond float64
 
-	// ExpiredLocksLastPeriod is how many grants ran out in the last minute instead of being
-	// released: holders that died, stalled or forgot.
+	// ExpiredLocksLastPeriod is the number of grants that expired in the last minute, because their
+	// holders crashed, stalled or did not release them.
 	ExpiredLocksLastPeriod int32
 }
 
-// HealthServingStatus says whether a member can serve.
+// HealthServingStatus indicates whether a member can serve requests.
 type HealthServingStatus int
 
 const (
-	// HealthStatusUnknown says that nobody looked.
+	// HealthStatusUnknown means that the health has not been checked.
 	HealthStatusUnknown HealthServingStatus = iota
 
-	// HealthStatusServing says that the member knows a leader and has caught
-	// up.
+	// HealthStatusServing means that the member knows a leader, and has caught up with the log.
 	HealthStatusServing
 
-	// HealthStatusNotServing says that the member cannot serve now.
+	// HealthStatusNotServing means that the member cannot currently serve requests.
 	HealthStatusNotServing
 )
 
-// HealthStatus says whether a member can serve, and the facts behind that.
+// HealthStatus is the result of a member's health check.
 type HealthStatus struct {
-	// Status is the verdict.
+	// Status indicates whether the member can serve requests.
 	Status HealthServingStatus
 
-	// Message is its reason, for people.
+	// Message is a human-readable explanation of Status.
 	Message string
 
-	// IsRaftLeader says whether the member leads.
+	// IsRaftLeader reports whether the member is the leader.
 	IsRaftLeader bool
 
 	// RaftLeaderAddress is the leader's address for clients, empty when
@@ -172,19 +173,18 @@ type HealthStatus struct {
 	// RaftTerm is the member's raft term.
 	RaftTerm uint64
 
-	// RaftLastApplied is the last entry that went into its table.
+	// RaftLastApplied is the index of the last entry that was applied to the member's lock table.
 	RaftLastApplied uint64
 
-	// CurrentActiveLocks is how many locks are held in that table.
+	// CurrentActiveLocks is the number of held locks in the member's lock table.
 	CurrentActiveLocks int32
 
-	// CurrentTotalWaiters is how many requests wait in it.
+	// CurrentTotalWaiters is the number of queued requests in the member's lock table.
 	CurrentTotalWaiters int32
 
 	// Uptime is how long the member has been running.
 	Uptime time.Duration
 
-	// LastHealthCheckAt is when the verdict was reached, by the member's wall
-	// clock.
+	// LastHealthCheckAt is when the check ran, according to the member's wall clock.
 	LastHealthCheckAt time.Time
 }

@@ -1,15 +1,15 @@
 package client
 
-// StreamMode says whether Acquire, Release, Renew and withdrawals share one gRPC stream. That is several
-// times faster than a unary call for each, and they mean the same. But gRPC's unary
+// StreamMode controls whether Acquire, Release, Renew and withdrawals share one gRPC stream. The
+// stream has the same semantics as unary calls, and is several times faster. However, unary
 // interceptors do not see calls on a stream.
 type StreamMode int
 
 const (
-	// StreamAuto uses the stream unless you have set gRPC options. They may hold an
+	// StreamAuto uses the stream unless you have set gRPC options, which might include an
 	// interceptor that must see every call.
 	StreamAuto StreamMode = iota
-	// StreamOn uses the stream also with your gRPC options.
+	// StreamOn uses the stream even if you have set gRPC options.
 	StreamOn
 	// StreamOff makes every call a unary call.
 	StreamOff

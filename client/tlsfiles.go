@@ -5,11 +5,11 @@ package client
 // broken, its last good version is used. Give absolute paths if your process changes its
 // working directory.
 type TLSFiles struct {
-	// Cert is the own certificate, followed by its intermediate CAs. Key is its private
-	// key. Give both or none.
+	// Cert is the path of this side's certificate, followed by any intermediate CAs. Key is the
+	// path of its private key. Set both or neither.
 	Cert, Key string
 
-	// CA holds the CAs that the other side's certificate must come from. For a client,
-	// empty means the CAs of the system.
+	// CA is the path of the CA certificates that verify the other side. If it is empty, a client
+	// uses the system's CAs.
 	CA string
 }

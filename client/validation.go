@@ -2,21 +2,21 @@ package client
 
 import "fmt"
 
-// ValidationError says which field of a request or of a configuration is out
-// of bounds. Calls return it inside a *ClientError that is ErrInvalidArgument
-// or ErrInvalidTTL: find it with errors.As.
+// ValidationError describes an invalid field of a request or configuration. Calls return it inside
+// a [*ClientError] that also wraps [ErrInvalidArgument] or [ErrInvalidTTL]. Use errors.As to
+// extract it.
 type ValidationError struct {
 	// Field is the name of the field.
 	Field string
 
-	// Value is what it was set to. It is not part of the text.
+	// Value is the invalid value. Error does not include it.
 	Value any
 
-	// Message says what the field should have been.
+	// Message describes the requirement that the value violates.
 	Message string
 }
 
-// NewValidationError returns the error of one field.
+// NewValidationError returns a [ValidationError] with the given fields.
 func NewValidationError(field string, value any, message string) *ValidationError {
 	return &ValidationError{Field: field, Value: value, Message: message}
 }

@@ -5,25 +5,26 @@ import (
 	"sync"
 )
 
-// Wanted returns a channel that is closed when somebody waits for the lock, or already does.
-// With And, any lock of the set counts. The channel stays open if the hold ends first.
+// Wanted returns a channel that is closed as soon as the lock has a waiter. With [And], a waiter
+// for any of the locks counts. If the hold ends first, the channel is never closed.
 //
 //	select {
 //	case <-held.Wanted(): // finish up, and release
 //	case <-held.Done():
 //	}
 //
-// It is only a hint, and never ends the hold. The waiter may have left again. A caller with
-// NoWait is no waiter. Under a policy, you hear only of locks that you may look at.
+// The signal is only a hint. It never ends the hold, and the waiter may have left again. Callers
+// with [NoWait] do not count. Under a policy, it requires the "look" permission.
 //
-// The hint usually takes a few milliseconds, and survives leader changes and outages. All holds of
-// a client share one open GetLocks, which has the context values of one of them. There is no
-// such call until you ask. With members of an older build, or more than 4 000 holds that
-// listen, the client polls once a second instead.
+// The signal usually arrives within milliseconds, and survives leader changes and outages. The
+// first call of Wanted starts a long-running GetLocks call, which all holds of the client share,
+// and which uses the context values of one of them. With older members, or more than 4 000
+// listening holds, the client polls once a second instead.
 func (h *Held) Wanted() <-chan struct{} { return h.ctx.listen() }
 
-// Wanted is Held.Wanted for the work of Do, Lead and the like. ctx is the work's context, or
-// is derived from it. Under nested locks, the innermost counts. Under none, the channel is nil.
+// Wanted is like [Held.Wanted] for a function that runs under [Do], [Lead] or a similar call. ctx
+// must be that function's context, or derived from it. With nested locks, it applies to the
+// innermost one. If ctx belongs to no lock, Wanted returns nil.
 func Wanted(ctx context.Context) <-chan struct{} {
 	if work, ok := ctx.Value(workKey{}).(*workContext); ok {
 		return work.listen()

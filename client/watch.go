@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// Watch yields all locks whose names match the pattern, and then each one that is granted
-// or freed. In the pattern, * is any run of characters and ? is one.
+// Watch yields all locks whose names match the pattern, and then yields a lock whenever it is
+// granted or freed. In the pattern, * matches any sequence of characters, and ? matches one
+// character.
 //
 //	for leader, err := range client.Watch(ctx, c, "scheduler") {
 //		if err != nil {
@@ -19,20 +20,20 @@ import (
 //		proxy.SetTarget(leader.Metadata["address"]) // "" while nobody leads
 //	}
 //
-// A free lock has no OwnerID. A name without * and ? comes at once, as a free lock if nobody
-// has taken it. Renewals and waiters are not reported. Quick changes may come as one, and a
-// state may come twice. A lock never goes back to an older state.
+// A free lock has an empty OwnerID. A pattern without wildcards always yields its lock first, even
+// if it was never acquired. A shared lock is yielded, with its HolderCount, whenever a holder is
+// added or removed. Renewals and waiters are not reported. Rapid changes may be merged, and a state
+// may be repeated, but an older state never follows a newer one.
 //
-// If your permissions change, locks that you may no longer see come as free, and the new ones
-// come too. That can take about 10 s.
+// If your permissions change, locks that you can no longer see are reported as free, and newly
+// visible locks are yielded. That can take about 10 s.
 //
-// A shared lock comes whenever one of its holders comes or goes, with its HolderCount.
+// An error is yielded with a nil lock, and means that your view may be stale. The loop may
+// continue: when the cluster responds again, all locks are yielded again. The iteration stops when
+// ctx ends, or after a permanent error such as [ErrClientClosed].
 //
-// An error comes with a nil lock. It means that what you know may be out of date. The loop
-// can go on: when the cluster answers again, all locks come again. The loop ends with ctx,
-// or after an error that would repeat, such as ErrClientClosed.
-//
-// What Watch yields is already in the past. Do not use it to decide who may write.
+// A lock may have changed again by the time it is yielded, so do not use Watch to decide who may
+// write.
 func Watch(ctx context.Context, c RaftLockClient, pattern string) iter.Seq2[*LockInfo, error] {
 	return func(yield func(*LockInfo, error) bool) {
 		w := &watcher{pattern: pattern, known: map[string]lockState{}, stale: true}

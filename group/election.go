@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
-// Election chooses one leader among the instances that run it. All methods may be called concurrently.
+// Election elects one leader among the instances that run it. It is safe for concurrent use.
 type Election struct {
 	*participant
 	bad error // of NewElection's arguments
@@ -27,16 +27,17 @@ type term struct {
 	resign context.CancelCauseFunc
 }
 
-// NewElection returns an election for the lock of that name. It is the lock that client.Lead takes,
-// so both can run side by side. Bad arguments are an error of Run, Leader and Watch.
+// NewElection returns an election that uses the named lock. [client.Lead] uses the same lock, so
+// candidates may use either. Invalid arguments are reported by Run, Leader and Watch.
 func NewElection(locks client.RaftLockClient, name string, opts ...Option) *Election {
 	p, err := newParticipant(locks, name, opts)
 	return &Election{participant: p, bad: err, resigned: errors.New("group: the leader has resigned")}
 }
 
-// Run makes this instance a candidate until ctx ends. It calls fn whenever it leads, with the rules
-// and results of client.Lead. A nil fn leads until its context ends. After Resign, Run drops fn's
-// result, and queues again. An election runs only once at a time.
+// Run makes this instance a candidate until ctx ends, and calls fn each time it becomes the leader.
+// It behaves like [client.Lead], and returns the same errors. If fn is nil, the instance leads
+// until ctx ends, it resigns, or it loses the lock. After [Election.Resign], Run discards fn's
+// result and queues again. A second concurrent call of Run returns an error.
 func (e *Election) Run(ctx context.Context, fn func(ctx context.Context, token int64) error) error {
 	if e.bad != nil {
 		return e.bad
@@ -74,26 +75,29 @@ func (e *Election) campaign(ctx context.Context, fn func(context.Context, int64)
 	return context.Cause(ctx) == e.resigned, err
 }
 
-// IsLeader reports whether this instance leads. It reads the lease's clock, and makes no call. It is
-// false from the moment in which the work is told to stop, and never true on two instances at once,
-// unless the lock was released by force.
+// IsLeader reports whether this instance is the leader. It checks the lease against the local
+// clock, and does not contact the cluster. It becomes false as soon as the leader's context is
+// cancelled. It is never true on two instances at once, unless the lock was released by force.
 //
-// The process can be paused right after the answer. So guard writes with the token of Run's fn.
+// The process can freeze right after IsLeader returns, so protect writes with the fencing token
+// that [Election.Run] passes to fn.
 func (e *Election) IsLeader() bool {
 	t := e.term.Load()
 	return t != nil && t.held.Err() == nil
 }
 
-// Resign ends the context of the leader's work, and does not wait. When that work has returned, the
-// next candidate leads. That is this one if no other waits. Resign does nothing unless this instance leads.
+// Resign cancels the context of the leader's function, and returns immediately. When that function
+// returns, the next candidate becomes the leader, or this instance again if there is no other.
+// Resign does nothing if this instance is not the leader.
 func (e *Election) Resign() {
 	if t := e.term.Load(); t != nil {
 		t.resign(e.resigned)
 	}
 }
 
-// Leader asks the cluster who leads, or returns ErrVacant. It needs no Run. In an outage, it fails
-// as Owner does. The ID of a leader that uses client.Lead is its ClientID.
+// Leader asks the cluster for the current leader, and returns [ErrVacant] if there is none. It
+// works without Run. In an outage, it fails like [Owner]. If the leader uses [client.Lead], its ID
+// is its ClientID.
 func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	if e.bad != nil {
 		return Holder{}, e.bad
@@ -101,10 +105,12 @@ func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	return readHolder(ctx, e.client, e.group)
 }
 
-// Watch yields who leads, and then each change. While nobody does, the Holder is zero.
+// Watch yields the current leader, and then each change. While there is no leader, it yields the
+// zero [Holder].
 //
-// An error comes with the last known leader, which may be outdated. The loop can go on: the present
-// one follows when the cluster answers again. It ends as client.Watch does.
+// An error is yielded with the last known leader, which may be stale. The loop may continue: the
+// current leader is yielded when the cluster responds again. The iteration stops when ctx ends, or
+// after a permanent error, as in [client.Watch].
 func (e *Election) Watch(ctx context.Context) iter.Seq2[Holder, error] {
 	return func(yield func(Holder, error) bool) {
 		if e.bad != nil {

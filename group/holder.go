@@ -9,10 +9,12 @@ import (
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
-// ErrVacant says that nobody leads, or owns the item. That is usual for a moment after an instance has stopped.
+// ErrVacant means that an election has no leader, or that an item has no owner. This is normal for
+// a moment after an instance stops.
 var ErrVacant = errors.New("group: nobody holds the lock at the moment")
 
-// Holder is the instance that leads, or owns an item. It may have died less than a TTL ago.
+// Holder identifies the leader of an election, or the owner of an item. A crashed instance remains
+// the holder for up to one TTL.
 type Holder struct {
 	Instance
 	// Token is the fencing token of its grant.
@@ -30,11 +32,13 @@ func holderOf(lock *client.LockInfo) Holder {
 	return Holder{Instance{h.ID, h.Metadata}, lock.Version}
 }
 
-// Owner asks the cluster which instance owns an item of Spread, or returns ErrVacant. Any program
-// may ask. In an outage, it fails as client.RaftLockClient.GetLockInfo does, so give ctx a deadline.
-// WatchOwners answers without a call. A holder that has not taken the lock through Spread has no Metadata.
+// Owner asks the cluster which instance owns an item of [Spread], and returns [ErrVacant] if none
+// does. The caller need not be in the group. In an outage, Owner retries and fails like
+// GetLockInfo, so give ctx a deadline. If the item's lock was not acquired through Spread, the
+// result has no Metadata. To avoid a call for each lookup, use [WatchOwners].
 //
-// The item can move at any time. So the receiver of a forwarded request must check that it still does the work.
+// An item can move at any time, so the receiver of a forwarded request must check that it still
+// owns the item.
 func Owner(ctx context.Context, locks client.RaftLockClient, name, item string) (Holder, error) {
 	if err := errors.Join(checkName(locks, name), checkItem(name, item)); err != nil {
 		return Holder{}, err

@@ -13,16 +13,17 @@ import (
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
-// Instance is what an instance says about itself: see WithID and WithMetadata.
+// Instance describes an instance in a group. Its fields are set by [WithID] and [WithMetadata].
 type Instance struct {
 	ID       string
 	Metadata map[string]string
 }
 
-// Announce lists this instance in a group until ctx ends, and then takes it out at once. One that
-// dies or is cut off leaves the list after its TTL, and returns when it can. Spread announces by itself.
+// Announce registers this instance in a group until ctx ends, and then removes it immediately. An
+// instance that crashes or is disconnected is removed after its TTL, and registers again when it
+// reconnects. [Spread] does this automatically.
 //
-// Announce returns ctx's error, or one that would repeat, as client.Lead does.
+// Announce blocks, and returns ctx.Err() or one of the permanent errors listed at [client.Lead].
 func Announce(ctx context.Context, locks client.RaftLockClient, name string, opts ...Option) error {
 	p, err := newParticipant(locks, name, opts)
 	if err != nil {
@@ -68,12 +69,13 @@ func (p *participant) announce(ctx context.Context, self grouprecord.Holder, upd
 	return ctx.Err()
 }
 
-// Watch yields the living instances of a group, sorted by ID, and again after each change.
-// Each list is whole. It needs no Announce.
+// Watch yields the full list of a group's live instances, sorted by ID, at the start and after each
+// change. The caller need not be in the group.
 //
-// An error comes with the last list, which may be outdated, or with nil before the first. A silent
-// network shows within 15 s. The loop can go on: a new list follows when the cluster answers again.
-// It ends as client.Watch does.
+// An error is yielded with the last known list, which may be stale, or with nil if there is none
+// yet. An unresponsive cluster is detected within 15 s. The loop may continue: a new list is
+// yielded when the cluster responds again. The iteration stops when ctx ends, or after a permanent
+// error, as in [client.Watch].
 func Watch(ctx context.Context, locks client.RaftLockClient, name string) iter.Seq2[[]Instance, error] {
 	return func(yield func([]Instance, error) bool) {
 		if err := checkName(locks, name); err != nil {

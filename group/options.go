@@ -20,61 +20,68 @@ import (
 
 const defaultTTL = 10 * time.Second
 
-// Option adjusts NewElection, Announce or Spread. Each ignores the options of the others, so one
-// list can serve all three.
+// Option configures [NewElection], [Announce] or [Spread]. Each ignores the options that do not
+// apply to it, so you can pass the same options to all three.
 type Option func(*participant)
 
-// WithID names this instance, for example by embed.Member.Name. The default is that name, or the host's
-// for a remote client, with a random suffix that differs for each call that takes options.
-// Two instances with one ID count
-// as one, but still exclude each other.
+// WithID sets this instance's ID in the group, for example to embed.Member.Name. The default is the
+// member's name, or the host name for a remote client, plus a random suffix. Each call of
+// NewElection, Announce or Spread gets a different suffix. Two instances with the same ID are
+// listed as one, but still exclude each other.
 func WithID(id string) Option { return func(p *participant) { p.self.ID = id } }
 
-// WithMetadata tells others about this instance, such as its address. It may have 24 entries, with
-// keys of 64 bytes and values of 256. No key may begin with "raftlock_".
+// WithMetadata publishes information about this instance, such as its address. It allows up to 24
+// entries, with keys of up to 64 bytes and values of up to 256 bytes. Keys must not begin with
+// "raftlock_".
 func WithMetadata(metadata map[string]string) Option {
 	return func(p *participant) { p.self.Metadata = maps.Clone(metadata) }
 }
 
-// WithTTL sets how long a dead instance still leads, is listed, and owns its items. The default is
-// 10 s. See client.WithTTL.
+// WithTTL sets how long a crashed instance keeps its leadership, its items and its entry in the
+// group. The default is 10 s. See [client.WithTTL].
 func WithTTL(ttl time.Duration) Option { return func(p *participant) { p.ttl = ttl } }
 
-// OnError has Announce and Spread call report for each failure that they go on from. item is ""
-// unless it is about one item. report may be called concurrently, and holds up what has failed.
-// The default logs up to ten warnings a minute, if the client has a logger.
+// OnError sets a function that [Announce] and [Spread] call for each failure that does not make
+// them return. item is empty if the failure does not concern one item. report may be called
+// concurrently, and the failed operation is not retried until it returns. By default, up to ten
+// warnings a minute are logged, if the client has a logger.
 func OnError(report func(item string, err error)) Option {
 	return func(p *participant) { p.onError = report }
 }
 
-// WithPreference lets a preferred candidate take an election over. The leader resigns when one with
-// a higher priority, from -1000 to 1000, has waited for that long. A vacancy goes to the highest at once.
+// WithPreference sets a candidate's priority in an election, from -1000 to 1000. The leader resigns
+// once a candidate with a higher priority has waited for the duration after. If there is no leader,
+// the candidate with the highest priority wins immediately.
 //
-// The leader must have this option, too. So give it to all candidates, with priority 0 for the others.
+// Only a leader with this option resigns, so pass it to all candidates. Use priority 0 for those
+// that are not preferred.
 func WithPreference(priority int32, after time.Duration) Option {
 	return func(p *participant) { p.preference = &preference{priority, after} }
 }
 
-// WithPlacement replaces Balance in Spread. Give all instances the same function.
+// WithPlacement sets the function that assigns the items of [Spread] to instances. The default is
+// [Balance]. All instances must use the same function.
 func WithPlacement(place Placement) Option {
 	return func(p *participant) { p.place, p.customPlace = place, true }
 }
 
-// WithSticky has Spread move as few items as possible. A free item goes to the least loaded
-// instance at once. A running item moves only to even out the load, and only to an instance that
-// has been in the group for delay. At rest, loads differ by at most one. A group in which nothing
-// runs yet first waits 3 s for its instances, or delay if that is shorter.
+// WithSticky makes [Spread] move as few items as possible. An item without an owner goes to the
+// least loaded instance immediately. A running item moves only to balance the load, and only to an
+// instance that has been in the group for at least delay. In a steady state, loads differ by at
+// most one item. At a cold start, the group first waits for instances to join, for 3 s or delay,
+// whichever is shorter.
 //
-// Choose a delay longer than a new instance runs beside the one that it replaces, such as a minute.
-// A rollout may add or remove this option. It cannot be combined with WithPlacement.
+// Choose a delay that exceeds the overlap of an old instance and its replacement in a rollout, such
+// as a minute. A rollout may add or remove this option. It cannot be combined with [WithPlacement].
 func WithSticky(delay time.Duration) Option { return func(p *participant) { p.sticky = &delay } }
 
-// WithCapacity has Spread run at most n items on this instance. Items for which no instance has
-// room stay without an owner. It needs WithSticky, and n must be at least 1.
+// WithCapacity limits [Spread] to n items on this instance. If all instances are full, the
+// remaining items have no owner. It requires [WithSticky], and n must be at least 1.
 func WithCapacity(n int) Option { return func(p *participant) { p.capacity = &n } }
 
-// WithItems has Spread take each list from the channel in place of the last one. A list that
-// Spread would refuse is reported, and ignored. The last list stays if the channel is closed.
+// WithItems lets you change the items while [Spread] runs. Each list received from the channel
+// replaces the previous one. An invalid list is reported to [OnError] and ignored. If the channel
+// is closed, the last list stays in effect.
 func WithItems(lists <-chan []string) Option { return func(p *participant) { p.lists = lists } }
 
 // participant is one instance's part in a group.

@@ -12,15 +12,15 @@ import (
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
-// ErrStale says that an Owners table is not following the cluster: it has had no answer yet, there
-// is an outage, or its watch has ended. The error also wraps the reason.
+// ErrStale means that an [Owners] table may be out of date, because the cluster has not responded
+// yet, is unreachable, or is no longer watched. The returned error also wraps the cause.
 var ErrStale = errors.New("group: the table of owners may be stale")
 
-// Owners has the owners of a group's items in memory. All methods may be called concurrently.
-// Callers share the Metadata of its results, and must not change it.
+// Owners is an in-memory table of the owners of a group's items. It is safe for concurrent use. The
+// Metadata in its results is shared, and must not be modified.
 //
-// The table lags behind the cluster, usually by milliseconds. So the receiver of a forwarded
-// request must check that it still does the work.
+// The table lags behind the cluster, usually by milliseconds, so the receiver of a forwarded
+// request must check that it still owns the item.
 type Owners struct {
 	group string
 
@@ -31,8 +31,9 @@ type Owners struct {
 	changed chan struct{} // is closed and replaced at each change
 }
 
-// WatchOwners returns a table that follows the owners of a group's items until ctx ends. Any
-// program may call it. It does not wait for the cluster, and fails only for bad arguments.
+// WatchOwners returns a table of the owners of a group's items, and keeps it up to date until ctx
+// ends. The caller need not be in the group. WatchOwners does not wait for the cluster, and fails
+// only if an argument is invalid.
 func WatchOwners(ctx context.Context, locks client.RaftLockClient, name string) (*Owners, error) {
 	if err := checkName(locks, name); err != nil {
 		return nil, err
@@ -42,8 +43,9 @@ func WatchOwners(ctx context.Context, locks client.RaftLockClient, name string) 
 	return o, nil
 }
 
-// Owner returns an item's owner, or ErrVacant. It makes no call. With ErrStale, it returns the last
-// known owner, or a zero Holder. A silent network shows within 15 s.
+// Owner returns an item's owner, or [ErrVacant] if it has none. It does not contact the cluster. If
+// the table is stale, it returns [ErrStale] with the last known owner, or with the zero [Holder].
+// An unresponsive cluster is detected within 15 s.
 func (o *Owners) Owner(item string) (Holder, error) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -54,9 +56,10 @@ func (o *Owners) Owner(item string) (Holder, error) {
 	return h, o.stale
 }
 
-// Next waits until an item has an owner whose token is greater than after. Pass 0 for any owner,
-// or the token of one that has refused a request. Next also waits while the table is stale.
-// It fails with the error of ctx, or with ErrStale if the watch has ended.
+// Next waits until the item has an owner with a fencing token greater than after, and the table is
+// not stale. Pass 0 to accept any owner, or the token of an owner that has rejected a request to
+// wait for its replacement. It returns ctx's error if ctx ends, and [ErrStale] if the table is no
+// longer updated.
 func (o *Owners) Next(ctx context.Context, item string, after int64) (Holder, error) {
 	if err := checkItem(o.group, item); err != nil {
 		return Holder{}, err

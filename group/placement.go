@@ -7,14 +7,17 @@ import (
 	"slices"
 )
 
-// Placement says which instance should run each item, by its ID. Both lists are sorted, and there
-// is at least one instance. It must be pure: each instance calls it, and they must agree. It must not
-// change its arguments. An item without a listed instance is placed by Balance. An item whose work
-// keeps failing at its instance runs on any other.
+// Placement assigns items to instances. It returns a map from each item to an instance's ID. Both
+// arguments are sorted, and instances is never empty.
+//
+// Every instance calls the function, so it must be deterministic. It must not modify its arguments.
+// An item that it omits, or assigns to an unknown ID, is placed by [Balance]. An item that keeps
+// failing on its instance may run on any other.
 type Placement func(items []string, instances []Instance) map[string]string
 
-// Balance is the default Placement: rendezvous hashing with bounded loads. No instance gets more
-// than 1.1 times its share, or than its share rounded up. Few items move when an instance comes or goes.
+// Balance is the default [Placement]. It uses rendezvous hashing with bounded loads, so few items
+// move when an instance joins or leaves. An instance gets at most 1.1 times the average number of
+// items, or the average rounded up if that is more.
 func Balance(items []string, instances []Instance) map[string]string {
 	placed := make(map[string]string, len(items))
 	if len(instances) == 0 {

@@ -22,13 +22,15 @@ const (
 )
 
 var (
-	// ErrMoved is the context.Cause of work whose item goes to another instance. The lock is held
-	// until the work returns, so it can still save its state. It matches context.Canceled.
+	// ErrMoved is the cause with which an item's context is cancelled when the item moves to
+	// another instance. The lock stays held until the work returns, so the work can still save its
+	// state. It wraps context.Canceled.
 	ErrMoved = fmt.Errorf("group: the item moves to another instance: %w", context.Canceled)
-	// ErrRemoved is like ErrMoved, for an item that has left this instance's list.
+	// ErrRemoved is like ErrMoved, but for an item that was removed from this instance's list.
 	ErrRemoved = fmt.Errorf("group: the item was removed from the list: %w", context.Canceled)
-	// ErrStuck is reported to OnError, once, for work that has not returned 30 s after its context
-	// ended. The work keeps its lock, unless that was lost. End the process to free the item.
+	// ErrStuck is reported to OnError, once, if work has not returned 30 s after its context was
+	// cancelled. The work keeps its lock unless the lock was lost. Restart the process to free the
+	// item.
 	ErrStuck = errors.New("group: the work does not stop")
 
 	// errReturned is reported for work that has returned nil before its context ended.

@@ -10,27 +10,31 @@ import (
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
-// MaxItems is how many items Spread takes. Each is a lock, which is renewed three times in each TTL.
+// MaxItems is the maximum number of items for [Spread]. Each item uses a lock, which is renewed
+// three times per TTL.
 const MaxItems = 10_000
 
-// Spread runs work for each item on one of the instances that make this call, until ctx ends.
-// It announces this instance in the group, and takes its share as others come and go.
+// Spread distributes items over all instances that call it with the same name, and runs work for
+// each item on one instance at a time. It registers this instance in the group, and rebalances as
+// instances join and leave, until ctx ends.
 //
-// work gets a context and a token as in client.Do, and should run until that context ends.
-// context.Cause then matches ErrMoved, ErrRemoved or client.ErrLockLost. Any other cause is a
-// shutdown: it is the cause of ctx, or the error that Spread will return. An item moves only when
-// its successor waits, and its work has returned. OnError gets an error that work returns while it
-// stops, unless that is the context's own error or cause, not wrapped. See also ErrStuck.
+// work receives a context and a fencing token, as in [client.Do], and should run until that context
+// is cancelled. context.Cause then wraps [ErrMoved], [ErrRemoved] or [client.ErrLockLost]. Any
+// other cause means a shutdown: it is the cause of ctx, or the error that Spread will return. An
+// item moves only after its next owner is waiting for it, and its work has returned. An error that
+// work returns while stopping is reported to [OnError], unless it is exactly the context's error or
+// cause. See also [ErrStuck].
 //
-// Work that returns earlier, or panics, is reported to OnError. It starts again with a new token,
-// after a pause that grows from 100 ms to 30 s. If it keeps failing, another instance takes the item,
-// unless most instances fail alike.
+// If work returns early or panics, that is reported to OnError. It is restarted with a new token,
+// after a backoff that grows from 100 ms to 30 s. If it keeps failing, the item moves to another
+// instance, unless most instances are failing too.
 //
-// A repeated item counts once. While instances have different lists, each item runs on one of those that list it.
-// After a change by WithItems, that can take 15 s.
+// Duplicate items are ignored. While instances have different lists, each item runs on an instance
+// that lists it. After a change through [WithItems], reaching that state can take 15 s.
 //
-// Spread returns when all its work has. Its error is that of ctx, or one that would repeat, as with
-// client.Lead. A bad name or option, or more than MaxItems, are client.ErrInvalidArgument.
+// Spread returns after all calls of work have returned. It returns ctx.Err(), or one of the
+// permanent errors listed at [client.Lead]. An invalid name or option, or more than [MaxItems]
+// items, causes [client.ErrInvalidArgument].
 func Spread(ctx context.Context, locks client.RaftLockClient, name string, items []string, work func(ctx context.Context, item string, token int64) error, opts ...Option) error {
 	p, err := newParticipant(locks, name, opts)
 	if err != nil {

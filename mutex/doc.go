@@ -1,4 +1,4 @@
-// Package mutex has named distributed mutexes, for locks that a process takes often.
+// Package mutex provides named distributed mutexes, for locks that a process acquires often.
 //
 //	carts := mutex.New(locks, mutex.Keep(time.Second))
 //	defer carts.Close(context.WithoutCancel(ctx))
@@ -11,10 +11,16 @@
 // each name. The mutexes are ordinary locks: they exclude client.Do and raftlock lock.
 // With Keep, a lock stays with its process until another one asks for it.
 //
-// Callers are served first in, first out. That changes only when deadlines have interrupted the work
-// of two callers in a row that had to wait. A caller of Do with less than twice their time left can then
-// be passed, at most 16 times, until the backlog is gone. Slow work, a long queue, or a single
-// timeout do not change the order.
+// Callers are served first in, first out, with two exceptions that keep an overloaded mutex
+// finishing work:
+//
+//   - If deadlines interrupt the work of two consecutive callers that had to wait, the Set notes
+//     how much time they had. Until the queue is empty, a caller of [Set.Do] with less than twice
+//     that time left can be overtaken, at most 16 times. Slow work, a long queue, or a single
+//     timeout do not cause this.
+//   - Behind a wrapper of the client, a caller that inherits another caller's request first
+//     verifies the grant with one call. If it times out there, the next turn skips callers with
+//     less than twice the duration of that call left.
 //
 // A Set also has Lock, TryLock and Unlock by name, so it implements certmagic's Locker and TryLocker.
 //

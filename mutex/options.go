@@ -8,10 +8,12 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
-// MaxKept is how many idle names a Set keeps. Beyond that, a caller that leaves releases the one that is idle longest.
+// MaxKept is the maximum number of idle locks that a [Set] keeps. Beyond that, the next caller to
+// finish releases the least recently used one.
 const MaxKept = 1000
 
-// Option adjusts a Set. If one makes no sense, each call fails with client.ErrInvalidArgument.
+// Option configures a [Set]. If an option is invalid, every attempt to lock fails with
+// [client.ErrInvalidArgument].
 type Option func(*options)
 
 type options struct {
@@ -21,54 +23,61 @@ type options struct {
 	bad                 error
 }
 
-// Keep lets a grant stay for up to d after its last use. The next caller of the same Set then
-// makes no call. It only checks the lease by the clock, as client.Held.Err does.
+// Keep caches a grant for up to d after its last use. The next caller of the same [Set] then does
+// not contact the cluster. It only checks the lease against the local clock, as [client.Held.Err]
+// does.
 //
-// A grant is passed on only if its last user has succeeded with a live context. After an error,
-// a panic or a cancellation, the next caller gets a new token, so late writes are fenced.
+// A grant is reused only if its last caller succeeded, and that caller's context had not ended.
+// After an error, a panic or a cancellation, the next caller gets a new fencing token, so late
+// writes are rejected.
 //
-// If another process waits, an idle grant is released at once, and a busy one after its turn:
-// see WithTurn. If it was used only once, its name is not kept for the next second.
+// If another process waits for the lock, an idle grant is released immediately, and a busy one
+// after the time set by [WithTurn]. If the grant was used only once, the Set stops caching that
+// lock for one second.
 //
-// Keeping has prices:
-//   - Callers in a row share a token. So finish your writes before you return nil.
-//   - client.NoWait sees a kept lock as held. TryLock asks it back.
-//   - A killed process blocks all its kept names for a TTL.
+// Keep has these trade-offs:
 //
-// Under a policy, give the permission "look". A Set without it hears of no waiter, and so
-// releases each grant after a second.
+//   - Consecutive callers share a fencing token, so finish your writes before you return nil.
+//   - A call with [client.NoWait] sees a kept lock as held. Only [Set.TryLock] asks for its
+//     release.
+//   - A crashed process blocks all of its kept locks for one TTL.
+//
+// Under a policy, the Set needs the "look" permission to learn of waiters. Without it, each grant
+// is released after a second.
 func Keep(d time.Duration) Option {
 	return func(o *options) { o.keep = o.positive("keep", d) }
 }
 
-// WithTurn sets how long after a kept grant its callers may go on while another process waits.
-// The default is 10 ms. The caller that is inside at that time is not interrupted.
+// WithTurn sets this process's time slice under [Keep]. If another process is waiting, the Set
+// admits no more callers once the grant is d old. The current caller is not interrupted. The
+// default is 10 ms.
 func WithTurn(d time.Duration) Option {
 	return func(o *options) { o.turn = o.positive("turn", d) }
 }
 
-// WithWait limits how long a caller waits for a name, but not its work. The default is to wait until
-// the caller's context ends. After d the error is client.ErrTimeout. If somebody uses the name, it is
-// also client.ErrLockHeld.
+// WithWait limits how long a caller waits for a lock. It does not limit the work. By default, a
+// caller waits until its context ends. After d, the error wraps [client.ErrTimeout], and also
+// [client.ErrLockHeld] if the lock is in use.
 func WithWait(d time.Duration) Option {
 	return func(o *options) { o.wait = o.positive("wait", d) }
 }
 
-// WithTTL is client.WithTTL for each lock. The default is 30 s.
+// WithTTL sets the TTL of each lock; see [client.WithTTL]. The default is 30 s.
 func WithTTL(ttl time.Duration) Option {
 	return func(o *options) { o.ttl = o.positive("ttl", ttl) }
 }
 
-// WithMetadata is client.WithMetadata for each lock.
+// WithMetadata attaches key-value pairs to each lock; see [client.WithMetadata].
 func WithMetadata(metadata map[string]string) Option {
 	return func(o *options) { o.metadata = maps.Clone(metadata) }
 }
 
-// WithMaxHold limits each use of a lock, however old its grant is. After d, the holder's context
-// ends with a cause around client.ErrMaxHold and client.ErrLockLost.
+// WithMaxHold limits how long each caller may hold a lock, regardless of the age of a kept grant.
+// After d, the caller's context is cancelled with a cause that wraps [client.ErrMaxHold] and
+// [client.ErrLockLost].
 //
-// If the holder ignores that, other processes get the lock one TTL later. The callers of this Set
-// still wait until it has left.
+// If the caller ignores its context, other processes get the lock one TTL later. Other callers of
+// this Set still wait until it finishes.
 func WithMaxHold(d time.Duration) Option {
 	return func(o *options) { o.maxHold = o.positive("max_hold", d) }
 }

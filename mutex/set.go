@@ -16,22 +16,25 @@ import (
 )
 
 var (
-	// ErrNotLocked is returned for a name that no Lock or TryLock of this Set holds.
+	// ErrNotLocked is returned by Unlock and Holder if the name is not currently locked by this
+	// Set's Lock or TryLock.
 	ErrNotLocked = errors.New("mutex is not locked")
 
-	// ErrClosed is returned by the calls of a closed Set. It is also the cause of its holders' contexts.
+	// ErrClosed is returned by attempts to lock a closed Set. It is also the cause with which Close
+	// cancels the holders' contexts.
 	ErrClosed = errors.New("set of mutexes is closed")
 )
 
 // releaseGrace is how long the Set waits for a release that no caller's context bounds.
 const releaseGrace = 5 * time.Second
 
-// Set has a mutex for each name. The name is that of the lock in the cluster. Mutexes are not
-// reentrant. All methods may be called from any number of goroutines.
+// Set is a collection of named mutexes. Each one uses the cluster's lock of the same name, and is
+// not reentrant. A Set is safe for concurrent use.
 //
-// The callers of a name share one request to the cluster. The Set's calls have the context values
-// of a caller that waits or is inside, or else of the last one. If the cluster refuses those credentials
-// for a renewal or a release, the Set uses those with which it has acquired the lock.
+// All callers of a name share one request to the cluster. This matters if your client reads
+// credentials from the context: the Set uses the context values of a current waiter or holder, or
+// of the last one. If the cluster rejects those for a renewal or release, the Set retries with the
+// values that acquired the lock.
 type Set struct {
 	options
 	locks    client.RaftLockClient
@@ -53,8 +56,8 @@ type Set struct {
 	}
 }
 
-// New returns a Set. Share it in your process: two sets exclude each other through the cluster.
-// Close it before you close locks.
+// New returns a [Set] that uses the given client. Share one Set within a process: two sets also
+// exclude each other, but only through the cluster. Close the Set before you close the client.
 func New(locks client.RaftLockClient, opts ...Option) *Set {
 	s := &Set{locks: locks, clock: clientenv.Clock(locks).Shared(), closed: make(chan struct{}), running: inflight.NewCounter()}
 	s.ttl, s.turn = 30*time.Second, 10*time.Millisecond
@@ -72,11 +75,11 @@ func New(locks client.RaftLockClient, opts ...Option) *Set {
 	return s
 }
 
-// Do calls fn while it holds a name. It waits until ctx ends, or for the time of WithWait. fn and the
-// errors are as in client.Do: fn must stop when its context ends, and send the token with every write.
+// Do locks the named mutex, calls fn, and unlocks it. It waits until ctx ends, or until the limit
+// set by [WithWait]. As with [client.Do], fn must stop when its context is cancelled, and pass the
+// fencing token with every write. The errors are also those of client.Do.
 //
-// Callers are served in order, except in a backlog in which deadlines interrupt the work.
-// See the package comment.
+// Callers are served in order, with the exceptions in the package documentation.
 func (s *Set) Do(ctx context.Context, name string, fn func(ctx context.Context, token int64) error) (err error) {
 	if fn == nil {
 		return badArgument("fn", nil, "must not be nil")
@@ -96,18 +99,22 @@ func (s *Set) Do(ctx context.Context, name string, fn func(ctx context.Context, 
 	return err
 }
 
-// Lock waits for a name, and holds it until Unlock. The end of ctx ends the wait, but not the
-// hold. The errors are those of client.Hold. Use Do where you can.
+// Lock locks the named mutex until [Set.Unlock] is called. ctx limits only the wait. It returns the
+// errors of [client.Hold]. Prefer [Set.Do] where possible.
 //
-// The lock can be lost meanwhile: do the work with the context and the token of Holder.
+// The lock can be lost before Unlock, so do the work with the context and fencing token from
+// [Set.Holder].
 func (s *Set) Lock(ctx context.Context, name string) error {
 	_, err := s.enter(ctx, name, byLock)
 	return err
 }
 
-// TryLock is Lock, but reports false if somebody uses the name. If another Set keeps it, TryLock asks it
-// back. It waits for half a second plus five times the cluster's response time, and 3 s at most. That
-// may not be enough with members of an older build. An outage is an error.
+// TryLock is like [Set.Lock], but returns false if the mutex is in use. It returns an error if the
+// cluster is unreachable.
+//
+// If another Set has cached the lock with [Keep], TryLock asks it to release the lock. It then
+// waits for up to half a second plus five times the cluster's response time, and at most 3 s. That
+// may not be enough if members run an older version.
 func (s *Set) TryLock(ctx context.Context, name string) (bool, error) {
 	_, err := s.enter(ctx, name, byTry)
 	if errors.Is(err, client.ErrLockHeld) {
@@ -116,10 +123,12 @@ func (s *Set) TryLock(ctx context.Context, name string) (bool, error) {
 	return err == nil, err
 }
 
-// Holder returns the context and the token of the caller that has locked a name. Only that caller should
-// ask. The context has the values of the one given to Lock, and is otherwise as client.Held.Context.
-// client.Wanted tells it of waiters in the cluster, but not of this Set's other callers.
-// The error is ErrNotLocked.
+// Holder returns the context and fencing token for work under a mutex that was locked with
+// [Set.Lock] or [Set.TryLock]. Only the caller that locked it should call Holder. If the mutex is
+// not locked, it returns [ErrNotLocked].
+//
+// The context behaves like [client.Held.Context], and has the values of the context passed to Lock.
+// With it, [client.Wanted] reports waiters in the cluster, but not other callers of this Set.
 func (s *Set) Holder(name string) (_ context.Context, token int64, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,14 +139,16 @@ func (s *Set) Holder(name string) (_ context.Context, token int64, _ error) {
 	return u.ctx, u.grant.held.Token(), nil
 }
 
-// Unlock lets the next caller have a name. Until then the name is closed to this Set's other callers,
-// even if its lock is lost. So a late Unlock cannot free the lock of another goroutine.
+// Unlock unlocks the named mutex. Call it exactly once for each successful Lock or TryLock. Other
+// callers of this Set wait until then, even if the lock was lost, so a late Unlock cannot release
+// another goroutine's lock.
 //
-// It returns an error around client.ErrLockLost if the lock was lost, and ErrNotLocked if there is
-// nothing to unlock. A failed release is no error: it goes on in the background. Never repeat an Unlock.
+// The error wraps [client.ErrLockLost] if the lock was lost, or [ErrNotLocked] if the mutex was not
+// locked. A failed release is not an error, and is retried in the background.
 //
-// With Keep, the grant is passed on only if neither ctx nor the context of Lock has ended. So if
-// your work has failed, and a write may still be on its way, unlock with a cancelled context.
+// With [Keep], the grant is reused only if neither ctx nor the context passed to Lock has ended. If
+// your work failed and a write may still be in flight, pass a cancelled context, so that the next
+// caller gets a new fencing token.
 func (s *Set) Unlock(ctx context.Context, name string) error {
 	s.mu.Lock()
 	u, err := s.lockedUse(name)
@@ -169,10 +180,10 @@ func (s *Set) lockedUse(name string) (*use, error) {
 	return nil, fmt.Errorf("%w: %q", ErrNotLocked, name)
 }
 
-// Close releases all locks. It ends the waits and the holders' contexts with ErrClosed, and
-// waits until the holders have left. If ctx ends first, it returns an error, and they keep their
-// locks until they leave: their work may go on. Close waits for releases for up to 5 s beyond ctx.
-// After that, they go on in the background.
+// Close releases all locks. It fails waiting calls and cancels the holders' contexts with
+// [ErrClosed], and waits for the holders to finish. If ctx ends first, Close returns an error, and
+// each holder keeps its lock until it finishes. Close waits for pending releases for up to 5 s
+// after ctx ends, and then leaves them to the background.
 //
 // Close may be called again. It does not close the client.
 func (s *Set) Close(ctx context.Context) error {

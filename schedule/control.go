@@ -13,16 +13,17 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// Pause keeps a job's regular runs and retries from starting, until Resume. A run that has begun
-// finishes, and Trigger still works. The pause survives deployments, and the job is not overdue.
+// Pause stops a job's scheduled runs and retries until [Resume] is called. A run in progress
+// finishes, and [Trigger] still works. The pause survives deployments, and a paused job is not
+// reported as overdue.
 //
-// Like all functions that steer a job, it works from any process, and returns ErrUnknownJob or the
-// errors of the client. With a policy, it needs "lock" and "look" for name+"*".
+// Pause, Resume, Trigger and [Delete] work from any process. They return [ErrUnknownJob] or an
+// error of the client. Under a policy, they need the "lock" and "look" permissions for name+"*".
 func Pause(ctx context.Context, c client.RaftLockClient, name string) error {
 	return steer("pause", c, name, func(s *store) error { return s.setPaused(ctx, true) })
 }
 
-// Resume ends a pause. The due times that it has missed run as WithCatchUp says.
+// Resume resumes a paused job. [WithCatchUp] determines which of the missed due times run.
 func Resume(ctx context.Context, c client.RaftLockClient, name string) error {
 	return steer("resume", c, name, func(s *store) error { return s.setPaused(ctx, false) })
 }
@@ -36,10 +37,12 @@ func (s *store) setPaused(ctx context.Context, paused bool) error {
 	return s.saveControl(ctx, jobrecord.NewControlLock(s.job, c.Kind), c)
 }
 
-// Delete removes a job's record, history, pause and requests. It takes the job's lock, and returns
-// ErrRunning during a run. With a policy, what another identity has written needs "force".
+// Delete removes a job's record and history, and any pause or pending request. It acquires the
+// job's lock, and returns [ErrRunning] if a run is in progress. Under a policy, deleting what
+// another identity has written requires the "force" permission.
 //
-// Instances that still run register the job again, and may repeat its last due time.
+// Any instance that is still calling [Run] registers the job again, and may repeat its last due
+// time.
 func Delete(ctx context.Context, c client.RaftLockClient, name string) error {
 	return steer("delete", c, name, func(s *store) error {
 		if locks, err := s.locks(ctx); len(locks) == 0 {

@@ -6,26 +6,29 @@ import (
 )
 
 var (
-	// ErrGivenUp is in the error that OnError gets for the last attempt of a due time: see
-	// WithMaxAttempts and Permanent. Trigger can repeat that time.
+	// ErrGivenUp is wrapped by the error that OnError receives when a due time will not be retried;
+	// see WithMaxAttempts and Permanent. Use Trigger to run that due time again.
 	ErrGivenUp = errors.New("the due time was given up")
-	// ErrClock is in the error that OnError gets if this instance is over a minute ahead of the
-	// leader, or if the job's record is from the future. Correct the clock; Delete mends such a record.
+	// ErrClock is wrapped by the error that OnError receives if this instance's clock is more than
+	// a minute ahead of the leader's, or if the job record is dated in the future. Correct the
+	// clock, and use Delete to reset such a record.
 	ErrClock = errors.New("a clock is wrong")
-	// ErrUnknownJob means that no instance has registered the job, or that the caller may not look at it.
+	// ErrUnknownJob means that no instance has registered the job, or that the caller lacks the
+	// "look" permission for it.
 	ErrUnknownJob = errors.New("no such job")
-	// ErrRunning means that Delete has found the job's lock held. Try again after the run.
+	// ErrRunning is returned by Delete if the job's lock is held. Retry after the run.
 	ErrRunning = errors.New("the job is running")
-	// ErrRunFailed is what Request.Wait returns for a manual run that has failed, was interrupted,
-	// or was replaced by a newer request. Nobody retries it.
+	// ErrRunFailed is returned by Request.Wait if a manual run failed, was interrupted, or was
+	// replaced by a newer request. Manual runs are not retried.
 	ErrRunFailed = errors.New("the run has not succeeded")
 
 	errInterrupted = errors.New("its instance stopped, or lost the lock")
 	errFutureDue   = errors.New("its due time is in the future: check the clock of the machine that has asked")
 )
 
-// Permanent marks an error that a retry would not mend. If a job's function returns it, also
-// wrapped, its due time is given up. Later due times run as usual. Permanent(nil) is nil.
+// Permanent marks an error as not retryable. If a job's function returns the result, or an error
+// that wraps it, that due time is not retried. Later due times run as usual. Permanent(nil) returns
+// nil.
 func Permanent(err error) error {
 	if err == nil {
 		return nil
@@ -56,5 +59,5 @@ type PanicError struct {
 	Stack []byte
 }
 
-// Error shows the value, without the stack.
+// Error returns the panic value as text, without the stack.
 func (e *PanicError) Error() string { return fmt.Sprint("panic: ", e.Value) }

@@ -32,8 +32,9 @@ type expression struct {
 	warnings []string
 }
 
-// Next returns the first n due times of an expression after a time, in the expression's zone. n is
-// 1 to 10 000. Of the options, only WithLocation counts. Bad input is client.ErrInvalidArgument.
+// Next returns the next n due times of an expression after the given time, in the expression's time
+// zone. n must be between 1 and 10 000. All options except [WithLocation] are ignored. For invalid
+// input, the error wraps [client.ErrInvalidArgument].
 func Next(expression string, after time.Time, n int, opts ...Option) ([]time.Time, error) {
 	e, err := optionsOf(opts).parse(expression)
 	if err != nil {

@@ -9,10 +9,10 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// Result says what has become of an attempt.
+// Result is the outcome of an [Attempt].
 type Result string
 
-// The results. GivenUp is a failure or interruption after which the due time has no further attempt.
+// The possible results. GivenUp means that the attempt failed or was interrupted, and will not be retried.
 const (
 	Running     = Result(jobrecord.ResultRunning)
 	Succeeded   = Result(jobrecord.ResultSucceeded)
@@ -23,20 +23,21 @@ const (
 
 // Attempt is one call of a job's function.
 type Attempt struct {
+	// Due is the scheduled time, and Started is when the attempt began.
 	Due, Started time.Time
-	// Instance is the ClientID that held the job's lock, cut to 100 bytes.
+	// Instance is the ClientID that held the job's lock, truncated to 100 bytes.
 	Instance string
 	// Duration is in whole milliseconds. It is 0 while the attempt runs, and after an interruption.
 	Duration time.Duration
 	Result   Result
-	// Error is the beginning of the error's text.
+	// Error is the error message, which may be truncated.
 	Error string
-	// Manual says that Trigger asked for the attempt.
+	// Manual reports whether the attempt was requested with Trigger.
 	Manual bool
 }
 
-// History returns the last ten attempts of a job, the newest first, or ErrUnknownJob.
-// With a policy, it needs only "look" for name+"*".
+// History returns a job's last ten attempts, newest first, or [ErrUnknownJob]. Under a policy, it
+// needs only the "look" permission for name+"*".
 func History(ctx context.Context, c client.RaftLockClient, name string) (attempts []Attempt, _ error) {
 	err := steer("read", c, name, func(*store) error {
 		jobs, err := jobrecord.List(ctx, c, name)

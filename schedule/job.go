@@ -16,30 +16,32 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// Func is the work of a job. due is the scheduled time, and is the same when a run is repeated.
-// ctx and token are those of client.Do. Success means that it returns nil before ctx ends.
+// Func is a job's function. due is the scheduled time, and stays the same when a run is retried.
+// ctx and the fencing token are as in [client.Do]. A run succeeds if the function returns nil
+// before ctx is cancelled.
 type Func func(ctx context.Context, due time.Time, token int64) error
 
 // Run calls fn at the times of a cron expression, on one of the instances that call Run with
 // this name. The expression has five fields, or is a word such as "@hourly" or "@every 5m".
 //
-//   - A new job runs nothing before its first due time.
-//   - After downtime or a long run, the newest missed time runs once; see WithCatchUp.
-//   - If an instance dies, stops or loses the lock during a run, another one repeats that run.
-//     WithDrain lets a run finish when its instance stops.
-//   - An instance whose fn hangs does not run that job again until fn returns.
-//   - A run that fails or panics is retried with backoff until the next is due; see OnError,
-//     WithMaxAttempts and Permanent.
-//   - Trigger, Pause and Resume steer the job from any process. Jobs that use the same client
-//     share one open call to hear of that.
+//   - A new job does not run before its first due time.
+//   - After downtime or a long run, the most recent missed due time runs once; see [WithCatchUp].
+//   - If an instance crashes, shuts down or loses the lock during a run, another instance repeats
+//     that run. [WithDrain] lets a run finish during a shutdown.
+//   - If fn hangs, this instance does not run the job again until fn returns.
+//   - A run that fails or panics is retried with backoff until the next run is due; see [OnError],
+//     [WithMaxAttempts] and [Permanent].
+//   - [Trigger], [Pause] and [Resume] control the job from any process. All jobs of a client share
+//     one watch for these requests.
 //
-// Run holds the lock name during a run, and keeps the job's record in locks whose names begin
-// with name+":job". After about 30 days without any instance, the job counts as new.
+// Each run holds the lock with the given name. The job record is stored in locks whose names begin
+// with name+":job". It expires after about 30 days without any instance, and the job then counts as
+// new.
 //
-// Run returns ctx.Err() when ctx has ended and fn has returned. It outlasts outages. It returns
-// sooner only for an error that would repeat: client.ErrInvalidArgument, such as for a bad
-// expression, client.ErrInvalidTTL, client.ErrPermissionDenied, client.ErrClusterReplaced or
-// client.ErrClientClosed.
+// Run keeps retrying through outages. It returns ctx.Err() after ctx has ended and fn has returned.
+// It returns earlier only on a permanent error: [client.ErrInvalidArgument], for example for an
+// invalid expression, [client.ErrInvalidTTL], [client.ErrPermissionDenied],
+// [client.ErrClusterReplaced] or [client.ErrClientClosed].
 func Run(ctx context.Context, c client.RaftLockClient, name, expression string, fn Func, opts ...Option) error {
 	j := &job{options: optionsOf(opts), client: c, name: name, fn: fn, clock: clientenv.Clock(c), standby: newStandby(), wake: make(chan struct{}, 1)}
 	if err := j.validate(); err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
-// Option adjusts Run. Give all instances of a job the same options.
+// Option configures [Run]. All instances of a job should use the same options.
 type Option func(*options)
 
 type options struct {
@@ -28,47 +28,53 @@ func optionsOf(opts []Option) options {
 	return o
 }
 
-// WithDrain lets a run finish when its instance stops. The end of Run's context then starts
-// nothing new. A running job keeps its context and its lock for up to d, and its result counts.
-// A lost lock still ends its context at once. The default is 0: another instance repeats the run.
+// WithDrain lets a run finish when its instance shuts down. After the context of [Run] ends, no new
+// run starts, but a run in progress keeps its context and lock for up to d, and its result is
+// recorded. Losing the lock still cancels it immediately. The default is 0, which cancels the run,
+// so that another instance repeats it.
 //
 // Close the client or member only after Run has returned.
 func WithDrain(d time.Duration) Option { return func(o *options) { o.drain = d } }
 
-// WithMaxAttempts gives a due time up after n attempts without a success. An interrupted run
-// counts as an attempt. OnError then gets ErrGivenUp, and later due times run as usual.
-// The default is 0, which is no limit.
+// WithMaxAttempts limits each due time to n attempts, including interrupted ones. If none succeeds,
+// [OnError] receives [ErrGivenUp], and later due times run as usual. The default is 0, which means
+// no limit.
 func WithMaxAttempts(n int) Option { return func(o *options) { o.maxAttempts = n } }
 
-// CatchUp says which missed times run after downtime or a long run.
+// CatchUp selects which missed due times run after downtime or a long run.
 type CatchUp int
 
 const (
-	// Newest runs the newest missed time. It is the default.
+	// Newest runs only the most recent missed due time. It is the default.
 	Newest CatchUp = iota
-	// All runs every missed time, the oldest first. A failed one is not retried if the next is due.
+	// All runs every missed due time, oldest first. A failed run is not retried if the next one is
+	// already due.
 	All
-	// None waits for the next due time. A run can still start up to a minute late, if its
-	// instance was up and the job was idle at the due time.
+	// None skips missed due times. A run can still start up to a minute late, if its instance was
+	// up and the job was idle at the due time.
 	None
 )
 
-// WithCatchUp chooses which missed times run.
+// WithCatchUp sets which missed due times run. The default is [Newest].
 func WithCatchUp(which CatchUp) Option { return func(o *options) { o.catchUp = which } }
 
 // WithLocation sets the time zone of the expression, and of the due times. The default is UTC,
 // or the zone that the expression names with CRON_TZ=. If you give both, they must be the same.
 //
-// A time that summer time skips is due when the clocks jump. A time that comes twice is due
-// the first time. An expression for all 24 hours runs in every real hour.
+// If daylight saving time skips a due time, the job runs when the clocks jump. If it repeats a due
+// time, the job runs only at the first occurrence. An expression that matches all 24 hours runs in
+// every hour that actually passes.
 func WithLocation(location *time.Location) Option {
 	return func(o *options) { o.location, o.hasLocation = location, true }
 }
 
-// OnError has Run call report for each run that fails on this instance, or loses its lock.
-// If the job's record cannot be read or written, due is zero, and Run tries again. It is zero for ErrClock, too.
-// Run waits for report. The default logs a warning, if the client has a logger.
-// A panic is a *PanicError, and that warning has its stack.
+// OnError sets a function that [Run] calls whenever a run on this instance fails or loses its lock.
+// A panic is reported as a [*PanicError]. Run waits for report to return.
+//
+// report is also called, with a zero due time, for [ErrClock], and if the job record cannot be read
+// or written. Run then retries.
+//
+// By default, errors are logged as warnings if the client has a logger, with the stack for a panic.
 func OnError(report func(due time.Time, err error)) Option {
 	return func(o *options) { o.onError = report }
 }
@@ -77,8 +83,9 @@ func OnError(report func(due time.Time, err error)) Option {
 //
 //	schedule.WithLock(client.WithTTL(10*time.Second), client.WithMaxHold(time.Hour))
 //
-// A run that exceeds client.WithMaxHold has failed. If it ignores its context, another instance
-// retries it after the TTL. This instance starts no other run of the job until it has returned.
+// A run that exceeds [client.WithMaxHold] counts as failed. If it ignores its context, another
+// instance retries it after the TTL. This instance does not run the job again until the function
+// returns.
 func WithLock(opts ...client.HoldOption) Option {
 	return func(o *options) { o.hold = append(o.hold, opts...) }
 }

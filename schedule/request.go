@@ -11,20 +11,20 @@ import (
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
-// Request is a manual run that Trigger has asked for.
+// Request is a manual run that was requested with [Trigger].
 type Request struct {
 	client  client.RaftLockClient
 	job     string
 	control jobrecord.Control
 }
 
-// Trigger asks for one run of a job, and returns when that is stored. One instance starts it
-// under the job's lock: within 5 s if the job is idle or paused, and otherwise after the current run.
-// A newer request replaces one that has not started.
+// Trigger requests one manual run of a job, and returns as soon as the request is stored. One
+// instance starts the run under the job's lock, within 5 s if the job is idle or paused, and
+// otherwise after the current run. A newer request replaces one that has not started.
 //
-// The run gets due as its due time, in whole seconds. Zero means now, and the future is refused.
-// It has one attempt, and moves no regular due time. If it succeeds for the due time that is
-// being retried, those retries end.
+// The job's function receives due, truncated to whole seconds. A zero due means now, and a future
+// time is rejected. The run is not retried, and does not affect the schedule. However, if it
+// succeeds for a due time that is being retried, those retries stop.
 func Trigger(ctx context.Context, c client.RaftLockClient, name string, due time.Time) (*Request, error) {
 	r := &Request{client: c, job: name}
 	err := steer("run", c, name, func(s *store) error {
@@ -46,9 +46,12 @@ func Trigger(ctx context.Context, c client.RaftLockClient, name string, due time
 	return r, nil
 }
 
-// Wait returns nil when the run has succeeded, or ErrRunFailed with the reason. An interrupted run may
-// have finished, so its error is also client.ErrOutcomeUnknown. Wait also waits through
-// an outage, and while the job has no instance. The end of ctx does not take the request back.
+// Wait blocks until the run has finished. It returns nil on success, and otherwise an error that
+// wraps [ErrRunFailed] and gives the reason. An interrupted run may have completed its work, so its
+// error also wraps [client.ErrOutcomeUnknown].
+//
+// Wait keeps waiting through outages, and while no instance runs the job. Cancelling ctx stops the
+// wait, but does not cancel the request.
 func (r *Request) Wait(ctx context.Context) error {
 	return steer("run", r.client, r.job, func(s *store) error {
 		for looks := int64(0); clientenv.Clock(r.client).Sleep(ctx, backoff(looks, 50*time.Millisecond, time.Second)); looks++ {

@@ -1,5 +1,5 @@
-// Package tusdlock has a Locker for tusd v2, so that several servers can share one store of
-// uploads. It is a module of its own, so that raftlock does not depend on tusd.
+// Package tusdlock provides a Locker for tusd v2, so that several servers can share one upload
+// store. It is a separate module, so that raftlock does not depend on tusd.
 //
 //	composer := handler.NewStoreComposer()
 //	store.UseIn(composer)

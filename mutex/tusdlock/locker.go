@@ -24,23 +24,23 @@ const (
 
 var errNotLocked = errors.New("tusdlock: the upload is not locked")
 
-// Locker is a handler.Locker. Its methods may be called from any number of goroutines.
+// Locker implements [handler.Locker]. It is safe for concurrent use.
 type Locker struct {
 	locks  client.RaftLockClient
 	prefix string
 	opts   []client.HoldOption
 }
 
-// New returns a Locker that names its locks by prefix and upload id. An id that is longer than 128
-// bytes, or is not printable ASCII, is hashed. The prefix may have 128 bytes.
+// New returns a [Locker]. The name of each lock is prefix followed by the upload ID. The prefix may
+// have up to 128 bytes. An ID is hashed if it is longer than 128 bytes or is not printable ASCII.
 //
-// The options are those of client.Hold, but the default TTL is 10 s. For so long, a server that
-// has died blocks its uploads.
+// New takes the options of [client.Hold], but the default TTL is 10 s. A crashed server blocks its
+// uploads for that long.
 func New(locks client.RaftLockClient, prefix string, opts ...client.HoldOption) *Locker {
 	return &Locker{locks, prefix, slices.Concat([]client.HoldOption{client.WithTTL(defaultTTL)}, opts)}
 }
 
-// NewLock implements handler.Locker. It makes no call.
+// NewLock implements [handler.Locker]. It does not contact the cluster.
 func (l *Locker) NewLock(id string) (handler.Lock, error) {
 	if len(id) > longestID || strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
 		id = fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(id)))

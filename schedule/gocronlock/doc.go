@@ -1,14 +1,15 @@
-// Package gocronlock has a Locker and an Elector for gocron v2. It is a module of its own, so
-// that raftlock does not depend on gocron.
+// Package gocronlock provides a [Locker] and an [Elector] for gocron v2. It is a separate module,
+// so that raftlock does not depend on gocron.
 //
-// Prefer the Elector: it needs no names, windows or aligned ticks. The Locker spreads the jobs
-// over the schedulers, but each job needs its own gocron.WithName.
+// A tick is one scheduled execution of a job. The Elector runs all ticks on one scheduler. Prefer
+// it, because it needs no job names or aligned schedules. The Locker spreads the ticks over the
+// schedulers, but each job needs its own gocron.WithName.
 //
 //	locker, err := gocronlock.NewLocker(locks, "cron/", 30*time.Second)
 //	…
 //	scheduler, err := gocron.NewScheduler(gocron.WithDistributedLocker(locker))
 //
-// gocron's interfaces carry no due time, no result and no token. So:
+// gocron's interfaces pass no due time, result or fencing token, which causes these limitations:
 //
 //   - A run is lost if it fails, if its instance dies, or if the cluster is down at its time.
 //   - A job is not notified when its lock is lost. Then two runs can overlap.

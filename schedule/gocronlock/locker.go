@@ -15,13 +15,15 @@ import (
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
-// ErrRepeatedTick means that a Locker got one name twice within its window, and skips the second
-// tick. Give each job its own gocron.WithName, and a window below its interval.
+// ErrRepeatedTick means that a [Locker] was asked for the same job name twice within its window,
+// and skipped the second tick. Give each job its own gocron.WithName, and choose a window shorter
+// than its interval. Job.RunNow can also cause this error.
 var ErrRepeatedTick = errors.New("jobs share a name, or the window is too long: give each job its own gocron.WithName, and a window below its interval")
 
 var errNilClient = fmt.Errorf("%w: the client must not be nil", client.ErrInvalidArgument)
 
-// Locker lets one scheduler run each tick of a job. It skips a tick while the job still runs.
+// Locker is a gocron.Locker that lets one scheduler run each tick of a job. It skips a tick if the
+// previous run is still in progress.
 type Locker struct {
 	client client.RaftLockClient
 	prefix string
@@ -41,9 +43,9 @@ type Locker struct {
 // only one of the jobs with that function runs. The locker then logs ErrRepeatedTick, if the
 // client has a logger, and returns it.
 //
-// All ticks within window after a start count as the same tick. Choose half the job's shortest
-// interval, and at least 1 s. The schedulers must tick less than half a window apart. So use
-// gocron.CronJob, or align a DurationJob with gocron.WithStartAt.
+// After a run starts, all ticks of that job within window count as the same tick. Choose half of
+// the job's shortest interval, and at least 1 s. The schedulers must fire less than half a window
+// apart, so use gocron.CronJob, or align a DurationJob with gocron.WithStartAt.
 //
 // With a policy, give all schedulers the same identity, as for client.Once.
 func NewLocker(c client.RaftLockClient, prefix string, window time.Duration, opts ...client.HoldOption) (*Locker, error) {

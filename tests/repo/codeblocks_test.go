@@ -52,6 +52,7 @@ var claims = []claim{
 	{page: "docs/guides/groups.md", source: "examples/partitions/service.go", file: "examples/partitions/main_test.go", test: "TestLongRolloutAndKill"},
 	{page: "docs/guides/migration.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
 	{page: "docs/guides/locks.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
+	{page: "docs/guides/locks.md", source: "client/shares_test.go", test: "TestReadersThatFindWorkWriteOnce"},
 	{page: "docs/guides/migration.md", prefix: "retry := ", source: "bench/migration_test.go", test: "TestRedisProgramOfMigration"},
 	{page: "docs/guides/migration.md", prefix: "mutex := rs.", source: "bench/migration_test.go", test: "TestRedsyncProgramOfMigration"},
 	{page: "docs/guides/mutex.md", source: "mutex/example_test.go", test: "TestProgramsOfTheGuide"},

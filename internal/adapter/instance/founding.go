@@ -88,7 +88,7 @@ func (in *Instance) found(req protocol.InitRequest) error {
 	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
 	options := logstate.Options{Now: time.Now(), Pause: &req.Pause, TokenAbove: req.TokenAbove}
 	if err := in.withStorage(func(disk raftlock.Storage) error { return logstate.Found(in.life.Ctx, disk, founder, options) }); err != nil {
-		return fmt.Errorf("found a cluster: %w", err)
+		return fmt.Errorf("bootstrap the cluster: %w", err)
 	}
 	in.update(func(k *knowledge) {
 		if !k.KnowsCluster {

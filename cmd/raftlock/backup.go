@@ -49,14 +49,14 @@ removes copies that are more than 12 hours old.`,
 			case allowStale:
 				return exit.Misuse("--allow-stale needs --live")
 			case dir == "":
-				return exit.Misuse("--data-dir is required, or else --live")
+				return exit.Misuse("--data-dir or --live is required")
 			default:
 				held, err = recovery.Backup(cmd.Context(), dir, args[0])
 			}
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Locks that are held: %d.\n", args[0], held)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Wrote %s. Locks held: %d.\n", args[0], held)
 			return err
 		},
 	}
@@ -75,9 +75,9 @@ func fetchBackup(cmd *cobra.Command, remote *connect.Flags, w io.Writer, keep st
 		if err != nil || current {
 			return err
 		}
-		const stale = "no endpoint reaches a leader, so the backup may lack the latest changes"
+		const stale = "no endpoint can reach a leader, so the backup may lack the latest changes"
 		if old, err := os.Stat(keep); err == nil && old.Size() > 0 {
-			return exit.New(exit.NoCluster, fmt.Errorf("%s; %s is kept: give another name, or --allow-stale", stale, keep))
+			return exit.New(exit.NoCluster, fmt.Errorf("%s; %s was not replaced: choose another file name, or pass --allow-stale", stale, keep))
 		}
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "WARNING: %s.\n", stale)
 		return err

@@ -21,7 +21,7 @@ func TestStaleBackupKeepsAnExistingFile(t *testing.T) {
 		all = append(all, m)
 	}
 	at := []string{"--endpoints", addrs[0], "--secret-file", secretFile, "--timeout=2m"}
-	wantRun(t, 0, "founded", append([]string{"init", "--pause=0s", "--expect=2"}, at...)...)
+	wantRun(t, 0, "Cluster bootstrapped", append([]string{"init", "--pause=0s", "--expect=2"}, at...)...)
 	awaitClusterStatus(t, 0, "Voters: 2", at...)
 	noError(t, all[1].Close())
 

@@ -106,10 +106,10 @@ func judge(h *history.History) *finding {
 	}
 	switch {
 	case len(v.Violations) > 0:
-		v.Verdict, v.code, v.why = "violated", exit.Failed, "the cluster broke its promises"
+		v.Verdict, v.code, v.why = "violated", exit.Failed, "the history violates the cluster's guarantees"
 	case report.Thin():
 		v.Verdict, v.code = "thin", exitThin
-		v.why = "the history is too thin to tell: no lock is granted twice in it"
+		v.why = "the result is inconclusive: no lock is granted twice in this history"
 	}
 	return v
 }

@@ -101,7 +101,7 @@ func TestCheckMalformed(t *testing.T) {
 func TestCheckThin(t *testing.T) {
 	once := &history.History{Ops: []history.Op{granted("A", 5, 0, time.Millisecond, time.Second)}}
 	for _, h := range []*history.History{{}, once} {
-		if code, said, errOut := checked(t, written(t, h)); code != exitThin || !strings.HasPrefix(said, "thin: ") || !strings.Contains(errOut, "too thin") {
+		if code, said, errOut := checked(t, written(t, h)); code != exitThin || !strings.HasPrefix(said, "thin: ") || !strings.Contains(errOut, "inconclusive") {
 			t.Errorf("exit %d: %s%s", code, said, errOut)
 		}
 	}

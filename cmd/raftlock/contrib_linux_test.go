@@ -118,7 +118,7 @@ func TestJoinManifestWorksAsWritten(t *testing.T) {
 	}
 	eventually(t, "a good status", func() bool {
 		p := inPod(lines[1])
-		return p.run() == 0 && strings.Contains(p.out.String(), "survives no failure")
+		return p.run() == 0 && strings.Contains(p.out.String(), "loses its quorum if one more")
 	})
 
 	wantRun(t, 0, "Wrote", "cert", "prometheus", "--secret-file", secretFile, "--dir", dir)

@@ -75,7 +75,7 @@ func TestDemoWithoutDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	var out, errOut bytes.Buffer
 	code := run(t.Context(), []string{"demo"}, &out, &errOut)
-	if code != exit.Failed || !strings.HasPrefix(errOut.String(), "raftlock: make a temporary directory: ") {
+	if code != exit.Failed || !strings.HasPrefix(errOut.String(), "raftlock: create a temporary directory: ") {
 		t.Errorf("exit %d: %s", code, errOut.String())
 	}
 }

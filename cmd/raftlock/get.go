@@ -120,7 +120,7 @@ func notInTable(name string, history overview.History) error {
 }
 
 func unknownLock(name string) error {
-	return fmt.Errorf("the lock %s is not known: nobody has taken it, or it has been free for more than a minute", name)
+	return fmt.Errorf("the lock %s was not found: it was never acquired, or it has been free for more than a minute", name)
 }
 
 func (g *getting) print(out io.Writer, v view.Lock) error {

@@ -69,7 +69,7 @@ func groupRows(groups []grouprecord.Status) [][]string {
 			items += fmt.Sprintf(" (%d without an owner)", g.Unowned)
 		}
 		if g.ListsDiffer {
-			items += " (the lists differ)"
+			items += " (the item lists differ)"
 		}
 		rows = append(rows, []string{g.Name, view.OrDash(g.Leader), "", items})
 		for _, i := range g.Instances {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -55,7 +56,7 @@ bootstrap may still complete after a timeout: run the command again to find out.
 
 func (i *initFlags) run(cmd *cobra.Command, _ []string) error {
 	if !cmd.Flags().Changed("pause") {
-		return exit.Misuse("--pause is required: give the longest TTL of your programs, or 0s if there has never been a cluster")
+		return exit.Misuse("--pause is required: use the longest TTL of your programs, or 0s if there has never been a cluster")
 	}
 	if err := i.request.Validate(); err != nil {
 		return exit.Misuse("%w", err)
@@ -65,17 +66,25 @@ func (i *initFlags) run(cmd *cobra.Command, _ []string) error {
 	}
 	switch err := operate(cmd, &i.Flags, func(ctx context.Context, o operator.Operator) error { return o.Init(ctx, i.request) }); {
 	case errors.Is(err, operator.ErrServes):
-		return errors.New("the cluster already serves: there is nothing to do")
+		return errors.New("the cluster is already bootstrapped: there is nothing to do")
 	case errors.Is(err, autopilot.ErrClusterExists):
-		return fmt.Errorf("%w, but no leader answers: bring most voters back, or run `raftlock recover --live`", err)
+		return fmt.Errorf("%w, but it has no leader: restart voters to restore the quorum, or run `raftlock recover --live`", err)
 	case err != nil:
 		return err
 	}
-	text := fmt.Sprintf("The cluster is founded. It grants locks after %v.\n", i.request.Pause)
+	text := "Cluster bootstrapped. " + describePause(i.request.Pause) + "\n"
 	if n := i.request.Expect; n > 0 && n < autopilot.MinVoters {
-		text += "With fewer than three instances, it survives no failure. They can restart on their disks.\n" +
-			"To replace them by new instances, run them with Ephemeral (--ephemeral).\n"
+		text += "With fewer than three instances, any failure loses the quorum until that instance restarts with its data directory.\n" +
+			"To be able to replace instances, run them with Ephemeral (--ephemeral).\n"
 	}
 	_, err := io.WriteString(cmd.OutOrStdout(), text)
 	return err
+}
+
+// describePause says when a new or recovered cluster begins to grant locks.
+func describePause(pause time.Duration) string {
+	if pause == 0 {
+		return "There is no recovery pause."
+	}
+	return fmt.Sprintf("Locks are granted after a recovery pause of %v.", pause)
 }

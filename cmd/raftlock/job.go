@@ -42,7 +42,7 @@ raftlock job run still works. The job stays paused across restarts and deploymen
 With a policy, deleting records that another identity wrote requires the permission "force".
 
 An instance that still schedules the job registers it again, and may repeat its last due time.`,
-			changeJob(schedule.Delete, "deleted; instances that still run register it again, and may repeat its last due time")))
+			changeJob(schedule.Delete, "deleted; instances that are still running will register it again, and may repeat its last due time")))
 	return cmd
 }
 
@@ -69,7 +69,7 @@ func jobAction(verb, short, long string, act jobFunc) *cobra.Command {
 func explainJob(name string, err error) error {
 	switch {
 	case errors.Is(err, schedule.ErrUnknownJob):
-		return fmt.Errorf("there is no job %q, or you may not look at it: see raftlock jobs", name)
+		return fmt.Errorf("there is no job %q, or you lack permission to see it: run `raftlock jobs` for a list", name)
 	case errors.Is(err, schedule.ErrRunning):
 		return exit.New(exit.NotAcquired, fmt.Errorf("the job %q is running: try again after the run", name))
 	case errors.Is(err, schedule.ErrRunFailed):
@@ -115,7 +115,7 @@ func (r *manualRun) run(ctx context.Context, out io.Writer, locks client.RaftLoc
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintf(out, "a run of the job %q is requested\n", name); err != nil || !r.wait {
+	if _, err := fmt.Fprintf(out, "requested a run of the job %q\n", name); err != nil || !r.wait {
 		return err
 	}
 	if err := request.Wait(ctx); err != nil {

@@ -100,7 +100,7 @@ func TestLockExitCodes(t *testing.T) {
 		{"lock a -- sh -c kill$IFS-INT$IFS$$", 128 + 2, ""},
 		{"lock", exit.Usage, "the name of the lock is missing"},
 		{"lock a", exit.Usage, "raftlock lock a [flags] -- COMMAND"},
-		{"lock a b -- true", exit.Usage, `"b" is too much`},
+		{"lock a b -- true", exit.Usage, `unexpected argument "b"`},
 		{"lock a --", exit.Usage, "no command after"},
 		{"lock -- true", exit.Usage, "the name of the lock is missing"},
 		{"lock a --nonsense -- true", exit.Usage, "unknown flag"},
@@ -108,16 +108,16 @@ func TestLockExitCodes(t *testing.T) {
 		{"lock a --ttl 3s --kill-after 2s -- true", exit.Usage, "a third"},
 		{"lock a --kill-after -1s -- true", exit.Usage, "negative"},
 		{"lock a --linger -1s -- true", exit.Usage, "between 0s and 24h"},
-		{"lock a --try --wait 1s -- true", exit.Usage, "give one of them"},
+		{"lock a --try --wait 1s -- true", exit.Usage, "cannot be used together"},
 		{"lock a --wait 0s -- true", exit.Usage, "use --try"},
-		{"lock a --priority 5000 -- true", exit.Usage, "the cluster refuses this"},
+		{"lock a --priority 5000 -- true", exit.Usage, "the cluster rejected the request"},
 		{"lock a --endpoints nowhere -- true", exit.Usage, "host:port"},
 		{"lock a --endpoints 192.0.2.1:7001 -- true", exit.Usage, "--insecure"},
-		{"lock a --endpoints 127.0.0.1:1 -- true", exit.NoCluster, "no member can be reached: 127.0.0.1:1: connection refused; see --endpoints"},
+		{"lock a --endpoints 127.0.0.1:1 -- true", exit.NoCluster, "no member can be reached: 127.0.0.1:1: connection refused; check --endpoints"},
 		{"lock taken --try -- true", exit.NotAcquired, "held by other"},
 		{"lock taken --wait 200ms -- true", exit.NotAcquired, "within 200ms"},
-		{"lock a -- no-such-command", exit.NotFound, `no command "no-such-command"`},
-		{"lock a -- /no/such/command", exit.NotFound, `no command "/no/such/command"`},
+		{"lock a -- no-such-command", exit.NotFound, `command "no-such-command" not found`},
+		{"lock a -- /no/such/command", exit.NotFound, `command "/no/such/command" not found`},
 		{"lock a -- " + text, exit.NotExecutable, "permission denied"},
 	} {
 		args := strings.Fields(c.args)
@@ -361,7 +361,7 @@ func TestLockTakenAway(t *testing.T) {
 	f := newFleet(t, 3, nil)
 	for ttl, says := range map[string]string{
 		"10s": "the lock a was lost (", // renewed every third of it, on a busy machine too
-		"1h":  "the lock a was lost before the command had ended",
+		"1h":  "the lock a was lost before the command finished",
 	} {
 		dir := t.TempDir()
 		p := f.raftlock("lock", "a", "--ttl", ttl, "--", "sh", "-c", "touch "+dir+"/ready; until test -e "+dir+"/go; do sleep 0.05; done").start()
@@ -666,8 +666,8 @@ func TestLockCommandShares(t *testing.T) {
 		{"lock alone" + show, 0, "0:1"},
 		{"lock catalog --try -- true", exit.NotAcquired, "held by reader"},
 		{"lock encoder --permits 2/3 --try -- true", exit.NotAcquired, "held by encoder"},
-		{"lock a --shared --permits 1/2 -- true", exit.Usage, "give one of them"},
-		{"lock a --shared --and b -- true", exit.Usage, "holds its locks alone"},
+		{"lock a --shared --permits 1/2 -- true", exit.Usage, "cannot be used together"},
+		{"lock a --shared --and b -- true", exit.Usage, "takes exclusive locks"},
 		{"lock a --permits 5 -- true", exit.Usage, "must be N/M"},
 		{"lock a --permits 0/5 -- true", exit.Usage, "must be N/M"},
 		{"lock a --permits 6/5 -- true", exit.Usage, "must be N/M"},

@@ -202,7 +202,7 @@ func TestWaitEndsASearchThatHangs(t *testing.T) {
 	}
 	p := newProgram(t, "127.0.0.1:1", []string{"lock", "a", "--wait", "1ms", "--", filepath.Join(dir, "job")})
 	p.Path, p.Args, p.SysProcAttr = probe.Path, append([]string{"sh", "-c", mount, dir}, p.Args...), probe.SysProcAttr
-	if code := p.run(); code != exit.NoCluster || !strings.Contains(p.err.String(), "hangs") {
+	if code := p.run(); code != exit.NoCluster || !strings.Contains(p.err.String(), "is stalled") {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
 }

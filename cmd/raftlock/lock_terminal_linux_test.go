@@ -135,7 +135,7 @@ func TestLockIsAJob(t *testing.T) {
 	term.types("first\n")
 	term.sees("first\r\nfirst")
 	term.types(ctrlZ)
-	term.sees("raftlock: stopped, and renewing nothing")
+	term.sees("raftlock: suspended, so the lock is not being renewed")
 	term.sees("prompt> ")
 	if f.owner("a") == "" {
 		t.Error("a stopped command has lost its lock at once")
@@ -266,7 +266,7 @@ func TestLockTellsHolder(t *testing.T) {
 	first := f.raftlock("lock", "a", "--client-id", "somebody", "--", "sleep", "600").start()
 	eventually(t, "it holds the lock", func() bool { return f.owner("a") != "" })
 	second := term.run(f.raftlock("lock", "a", "--", "true"))
-	term.sees("waiting for the lock a, which somebody has")
+	term.sees("waiting for the lock a, held by somebody")
 	term.types(ctrlC)
 	if !diesOfInterrupt(second) {
 		t.Errorf("it ended with %v", second.ProcessState)

@@ -181,12 +181,12 @@ func TestNoCluster(t *testing.T) {
 func TestConnection(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"--endpoints=,":                            "names no member",
+		"--endpoints=,":                            "--endpoints is empty",
 		"--endpoints=10.0.0.1:7001":                "on another machine",
 		"--endpoints=localhost:1,example.com:7001": "example.com:7001 is on another machine",
 		"--endpoints=localhost":                    "must be host:port",
-		"--insecure --tls":                         "--insecure means no TLS",
-		"--cert=x":                                 "belong together",
+		"--insecure --tls":                         "--insecure cannot be used with",
+		"--cert=x":                                 "must be used together",
 		"--cert=/no/such --key=/no/such":           "read --cert and --key",
 		"--ca=/no/such":                            "read --ca: open /no/such",
 		"--ca=main.go":                             "no certificate in PEM format",

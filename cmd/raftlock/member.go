@@ -41,7 +41,7 @@ func memberChanges() []memberChange {
 				_, err := m.Add(ctx, &pb.AddMemberRequest{Name: args[0], PeerAddress: args[1]})
 				return err
 			},
-			"%s has a place; start it now, with an empty data directory",
+			"member %s added; start it now with an empty data directory",
 		},
 		{
 			"replace NAME", "Let a member rejoin after it has lost its disk",
@@ -50,7 +50,7 @@ func memberChanges() []memberChange {
 				_, err := m.Replace(ctx, &pb.ReplaceMemberRequest{Name: args[0]})
 				return err
 			},
-			"%s can come back; start it now, with an empty data directory",
+			"member %s can rejoin; start it now with an empty data directory",
 		},
 		{
 			"remove NAME", "Remove a member from the cluster",
@@ -59,7 +59,7 @@ func memberChanges() []memberChange {
 				_, err := m.Remove(ctx, &pb.RemoveMemberRequest{Name: args[0]})
 				return err
 			},
-			"%s is no member any more",
+			"member %s removed",
 		},
 		{
 			"transfer NAME", "Transfer the leadership to a member",
@@ -68,7 +68,7 @@ func memberChanges() []memberChange {
 				_, err := m.Transfer(ctx, &pb.TransferLeadershipRequest{Name: args[0]})
 				return err
 			},
-			"%s leads",
+			"leadership transferred to %s",
 		},
 	}
 }

@@ -445,7 +445,7 @@ func TestChangeAtAClusterWithoutALeaderSaysSo(t *testing.T) {
 	alone := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, &register{refuse: said.Err()}) })
 	for _, endpoints := range []string{alone, alone + ",127.0.0.1:1", "127.0.0.1:1," + alone} {
 		s := &session{t: t, endpoints: endpoints}
-		if code, _ := s.run("member", "remove", "n2"); code != exit.NoCluster || !strings.Contains(s.said.String(), "a majority must be up") {
+		if code, _ := s.run("member", "remove", "n2"); code != exit.NoCluster || !strings.Contains(s.said.String(), "to check the quorum") {
 			t.Error(s.said.String())
 		}
 	}
@@ -500,7 +500,7 @@ func TestChangeAtAMemberThatWaitsForALeaderBlamesNoEndpoint(t *testing.T) {
 	waits := serve(t, func(server *grpc.Server) { pb.RegisterMembersServer(server, cutOff{}) })
 	s := &session{t: t, endpoints: waits + strings.Repeat(",127.0.0.1:1", 60)} // so many make each endpoint's time short
 	code, _ := s.run("member", "remove", "n2", "--timeout", "500ms")
-	if said := s.said.String(); code != exit.NoCluster || strings.Contains(said, "no member can be reached") || !strings.Contains(said, "a majority must be up") {
+	if said := s.said.String(); code != exit.NoCluster || strings.Contains(said, "no member can be reached") || !strings.Contains(said, "to check the quorum") {
 		t.Error(said)
 	}
 }
@@ -548,7 +548,7 @@ func TestChangeInDoubtAdvisesALookBeforeARepeat(t *testing.T) {
 		for _, change := range []string{"remove", "replace"} {
 			s := &session{t: t, endpoints: endpoints}
 			s.run("member", change, "n2")
-			if said := s.said.String(); strings.Contains(said, "safe") || !strings.Contains(said, "`raftlock member list` before you repeat") {
+			if said := s.said.String(); strings.Contains(said, "safe") || !strings.Contains(said, "`raftlock member list` before you retry") {
 				t.Error(said)
 			}
 		}
@@ -638,7 +638,7 @@ func TestErrorsNameTheProxyVariable(t *testing.T) {
 		p := newProgram(t, endpoint, append(strings.Fields(command), "--insecure"))
 		p.Env = append(p.Env, "HTTPS_PROXY="+url, "https_proxy="+url, "NO_PROXY=", "no_proxy=")
 		code, said := p.run(), p.err.String()
-		if code != exit.NoCluster || !strings.Contains(said, "add 0.0.0.0 to NO_PROXY") || strings.Contains(said, "raftlock serve") || strings.Contains(said, "hidden") {
+		if code != exit.NoCluster || !strings.Contains(said, "add 0.0.0.0 to NO_PROXY") || strings.Contains(said, "the members is running") || strings.Contains(said, "hidden") {
 			t.Errorf("%s exits with %d: %s", command, code, said)
 		}
 	}

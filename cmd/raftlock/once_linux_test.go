@@ -73,13 +73,13 @@ func TestOnceCommand(t *testing.T) {
 	f.ends("once job -- true", exit.Usage, "--every is missing")
 	f.ends("once job --every 1ms -- true", exit.Usage, "at least 1s")
 	f.ends("once job --every 9000h -- true", exit.Usage, "'period': must be within")
-	f.ends("once job --every 1h --try --wait 1s -- true", exit.Usage, "give one of them")
+	f.ends("once job --every 1h --try --wait 1s -- true", exit.Usage, "cannot be used together")
 	f.ends("once job --every 1h --and job:done -- true", exit.Usage, "records the job's success")
 	f.ends("once job --every 1h", exit.Usage, "raftlock once job [flags] -- COMMAND")
 	f.ends("once job --every 1h --endpoints 127.0.0.1:1 -- true", exit.NoCluster, "no member can be reached")
 	f.ends("once taken --every 1h --try -- true", exit.NotAcquired, "held by other")
 	f.ends("once taken --every 1h --wait 200ms -- true", exit.NotAcquired, "within 200ms")
-	f.ends("once job --every 1h -- no-such-command", exit.NotFound, "no command")
+	f.ends("once job --every 1h -- no-such-command", exit.NotFound, "not found")
 	f.ends("once job --every 1h -- false", 1, "")
 	for i, want := range []string{"ran\n", ""} {
 		if out := f.ends("once job --every 1h --client-id web-2 -- echo ran", 0, ""); out != want {

@@ -37,7 +37,7 @@ func operate(cmd *cobra.Command, f *connect.Flags, run func(context.Context, ope
 	ctx, cancel := context.WithTimeout(cmd.Context(), cfg.RequestTimeout)
 	defer cancel()
 	err = run(ctx, operator.Operator{Transport: transport, Addresses: cfg.Endpoints, Lookup: net.DefaultResolver.LookupHost, Waits: func(why error) {
-		cmd.PrintErrf("raftlock: still trying (--endpoints must be instances with --join): %s\n", view.Harmless(why.Error()))
+		cmd.PrintErrf("raftlock: still trying (--endpoints must name instances that were started with --join): %s\n", view.Harmless(why.Error()))
 	}})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return exit.New(exit.NoCluster, errors.New(view.Harmless(err.Error())))
@@ -53,7 +53,7 @@ func refuseClientCertificate(source *certs.Source) error {
 	}
 	for _, pair := range source.Config().Certificates {
 		if secret.Issued(pair.Leaf) && pair.Leaf.Subject.CommonName != secret.InstanceName {
-			return exit.New(exit.NoCluster, fmt.Errorf("this command needs the secret, and the certificate of %q is for clients only: give --secret-file in place of --cert, --key and --ca",
+			return exit.New(exit.NoCluster, fmt.Errorf("this command needs the secret, and the certificate of %q is for clients only: pass --secret-file instead of --cert, --key and --ca",
 				pair.Leaf.Subject.CommonName))
 		}
 	}

@@ -74,6 +74,9 @@ new cluster grants no locks during the recovery pause, which you set with --paus
 			if len(live.gone) > 0 || live.empty {
 				return exit.Misuse("--gone and --empty need --live")
 			}
+			if r.dir == "" {
+				return exit.Misuse("--data-dir is required, or --live for running instances that use --join")
+			}
 			if err := r.complete(cmd); err != nil {
 				return err
 			}
@@ -92,27 +95,28 @@ new cluster grants no locks during the recovery pause, which you set with --paus
 func (r *recovering) print(out io.Writer, report *recovery.Report) error {
 	var text strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&text, format+"\n", args...) }
-	line("%s knows the log up to term %d, index %d. Locks that are held: %d.", report.Name, report.Term, report.Index, report.Held)
+	line("%s has the log up to term %d, index %d. Locks held: %d.", report.Name, report.Term, report.Index, report.Held)
 	if !report.LastWrite.IsZero() {
-		line("Its last entry is of %s. The longest TTL in its recent entries is %v.", report.LastWrite.UTC().Format(time.RFC3339), report.LongestTTL)
+		line("Its last entry was written at %s. The longest TTL in its recent entries is %v.", report.LastWrite.UTC().Format(time.RFC3339), report.LongestTTL)
 	}
 	line("New tokens are greater than %d.", report.TokenFloor)
 	if report.ClockIsBehind {
-		line("WARNING: this machine's clock is behind the old cluster. Set it right and repeat this, or give --token-above.")
+		line("WARNING: this machine's clock is behind the old cluster. Correct it and run the command again, or pass --token-above.")
 	}
-	line("The new cluster grants nothing for %v, counted while it runs.", report.Pause)
+	line("Recovery pause: the new cluster grants no locks until it has run for %v.", report.Pause)
 	if r.options.Pause == nil {
-		line("That is the longest TTL that a cluster allows. Do your programs use shorter ones? Then give --pause.")
+		line("That is the longest TTL that a cluster allows. If your programs use shorter TTLs, pass the longest as --pause.")
 	} else if report.Pause < report.LongestTTL {
 		line(shortPause)
 	}
 	switch {
 	case r.options.DryRun:
-		line("This was a dry run: no new cluster was made.")
+		line("This was a dry run: no new cluster was created.")
+		line("To continue, run the command without --dry-run on ONE member only. If you have several logs, choose the highest term, then the highest index.")
 	case len(report.Others) == 0:
-		line("Start %s as usual.", report.Name)
+		line("Start %s as usual. It has a quorum on its own.", report.Name)
 	default:
-		line("Start %s as usual. Then start %s with empty data directories.", report.Name, strings.Join(report.Others, ", "))
+		line("Start %s as usual. Then start %s with empty data directories. Check the quorum with `raftlock status --cluster`.", report.Name, strings.Join(report.Others, ", "))
 	}
 	_, err := io.WriteString(out, text.String())
 	return err

@@ -35,7 +35,7 @@ func (l *liveRecovery) register(cmd *cobra.Command) {
 
 func (l *liveRecovery) run(cmd *cobra.Command, r *recovering) error {
 	if !cmd.Flags().Changed("pause") {
-		return exit.Misuse("--pause is required: give the longest TTL of your programs")
+		return exit.Misuse("--pause is required: use the longest TTL of your programs")
 	}
 	req := protocol.RecoverRequest{
 		Pause: r.pause, TokenAbove: r.options.TokenAbove, Gone: parse.List(strings.Join(l.gone, ",")), Empty: l.empty, DryRun: true,
@@ -53,9 +53,11 @@ func (l *liveRecovery) run(cmd *cobra.Command, r *recovering) error {
 			return err
 		}
 		if req.DryRun = r.options.DryRun; req.DryRun {
-			_, err = fmt.Fprintln(out, "This was a dry run: nothing has changed.")
+			_, err = fmt.Fprintln(out, "This was a dry run: nothing has changed. To recover, run the command again without --dry-run.")
 		} else if plan, err = o.Recover(ctx, req); err == nil {
-			_, err = fmt.Fprintf(out, "The cluster is recovered at %s. It grants locks after %v.\n", view.Harmless(plan.Survivors[0].Name), req.Pause)
+			_, err = fmt.Fprintf(out, "Quorum restored, with %s as the first voter. %s\n"+
+				"Start replacements for the lost instances, with empty data directories. Then check `raftlock status --cluster`.\n",
+				view.Harmless(plan.Survivors[0].Name), describePause(req.Pause))
 		}
 		return err
 	})
@@ -64,33 +66,33 @@ func (l *liveRecovery) run(cmd *cobra.Command, r *recovering) error {
 func describePlan(plan *protocol.RecoveryPlan, req *protocol.RecoverRequest, now time.Time) string {
 	var text strings.Builder
 	line := func(format string, args ...any) { text.WriteString(view.Harmless(fmt.Sprintf(format, args...)) + "\n") }
-	line("These instances of cluster %016x answer:", plan.Cluster)
+	line("Reachable instances of cluster %016x:", plan.Cluster)
 	var longestTTL time.Duration
 	for _, s := range plan.Survivors {
 		line("  %s at %s %s", s.Name, s.Address, describeLog(&s, now))
 		longestTTL = max(longestTTL, s.LongestTTL)
 	}
 	if len(req.Gone) > 0 {
-		line("You vouch that these are off for good: %s.", strings.Join(req.Gone, ", "))
+		line("Declared permanently shut down (--gone): %s.", strings.Join(req.Gone, ", "))
 	}
 	for _, s := range plan.Survivors {
 		if slices.Contains(req.Gone, s.Name) || slices.Contains(req.Gone, s.Address) {
-			line("WARNING: --gone names %s, but it runs, and takes part. Check which machines you have turned off.", s.Name)
+			line("WARNING: --gone names %s, but it is running and will be part of the recovered cluster. Check which machines you have shut down.", s.Name)
 		}
 	}
 	best := plan.Survivors[0]
 	if best.Index == 0 {
 		line("%s becomes the first voter. All locks and job records are lost.", best.Name)
 	} else {
-		line("%s becomes the first voter, with the locks and job records that it knows.", best.Name)
+		line("%s becomes the first voter, with the locks and job records in its log.", best.Name)
 	}
 	if best.NoVoter {
-		line("WARNING: %s was removed from the voters, or was still catching up. Its log may lack much, and a backup may be newer.", best.Name)
+		line("WARNING: %s was removed from the voters, or was still catching up. Its log may be far behind, and a backup may be newer.", best.Name)
 	}
 	if longestTTL > 0 {
 		line("The longest TTL in the recent entries is %v.", longestTTL)
 	}
-	line("The cluster then grants nothing for %v.", req.Pause)
+	line("Recovery pause, in which the cluster grants no locks: %v.", req.Pause)
 	if req.Pause < longestTTL {
 		line(shortPause)
 	}
@@ -103,7 +105,7 @@ func describeLog(s *protocol.PlannedSurvivor, now time.Time) string {
 	}
 	age := "the age of its last entry is unknown"
 	if !s.LastWrite.IsZero() {
-		age = fmt.Sprintf("its last entry is of %s, %v ago", s.LastWrite.UTC().Format(time.RFC3339), max(0, now.Sub(s.LastWrite)).Round(time.Second))
+		age = fmt.Sprintf("its last entry was written at %s, %v ago", s.LastWrite.UTC().Format(time.RFC3339), max(0, now.Sub(s.LastWrite)).Round(time.Second))
 	}
-	return fmt.Sprintf("knows the log up to term %d, index %d; %s", s.Term, s.Index, age)
+	return fmt.Sprintf("has the log up to term %d, index %d; %s", s.Term, s.Index, age)
 }

@@ -70,6 +70,7 @@ func TestLongLiveBackupRecoveryAndRestore(t *testing.T) {
 
 	noError(t, errors.Join(all[3].Close(), all[2].Close(), all[1].Close())) // in this order, no seat is handed over
 	all[3] = open(addrs, t.TempDir())
+	awaitClusterStatus(t, 1, "restore the quorum", "--endpoints", addrs[0], with)
 	live := []string{"recover", "--live", at, with, "--pause=0s"}
 	wantRun(t, 64, "--pause is required", live[:4]...)
 	eventually(t, "the question for the lost voters", func() bool {
@@ -78,7 +79,7 @@ func TestLongLiveBackupRecoveryAndRestore(t *testing.T) {
 	})
 	live = append(live, "--gone", all[1].Name()+", "+addrs[2])
 	wantRun(t, 0, all[0].Name()+" becomes the first voter", append(live, "--dry-run")...)
-	wantRun(t, 0, "is recovered", live...)
+	wantRun(t, 0, "Quorum restored", live...)
 	keeps(all[3].Client())
 	keeps(remote)
 
@@ -96,8 +97,8 @@ func TestLivePlanDatesTheLogsAndWarns(t *testing.T) {
 		{Name: "b", Address: "b:1", Index: 8, LongestTTL: time.Minute},
 	}}
 	text := describePlan(&plan, &protocol.RecoverRequest{Pause: 30 * time.Second, Gone: []string{"a", "b:1"}}, now)
-	for _, want := range []string{"of 2030-01-02T03:02:35Z, 1m30s ago", "its last entry is unknown", "WARNING: a was removed", "entries is 1m0s", shortPause,
-		"--gone names a, but it runs", "--gone names b, but it runs"} {
+	for _, want := range []string{"written at 2030-01-02T03:02:35Z, 1m30s ago", "its last entry is unknown", "WARNING: a was removed", "entries is 1m0s", shortPause,
+		"--gone names a, but it is running", "--gone names b, but it is running"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the plan lacks %q:\n%s", want, text)
 		}

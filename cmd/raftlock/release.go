@@ -59,7 +59,7 @@ type releasing struct {
 func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
 	own := r.clientID != "" && r.token != 0
 	if !own && !r.force {
-		return exit.Misuse("say whose grant it is with --client-id and --token, as `raftlock get %s` shows them; or take the lock away from its holder with --force", args[0])
+		return exit.Misuse("identify the holder with --client-id and --token (see `raftlock get %s`), or pass --force to release the lock whoever holds it", args[0])
 	}
 	if r.reason != "" && !r.force {
 		return exit.Misuse("--reason needs --force")
@@ -83,7 +83,7 @@ func (r *releasing) release(cmd *cobra.Command, locks client.RaftLockClient, nam
 	}
 	next := ""
 	if done.WaiterPromoted {
-		next = "; the next one in its queue has it"
+		next = "; the next waiter now holds it"
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "released %s, which %s held with token %d%s\n", view.Harmless(name), view.Harmless(h.ClientID), h.Version, next)
 	return err
@@ -102,7 +102,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	case first.OwnerID == "":
 		return fmt.Errorf("nobody holds the lock %s", name)
 	case len(holders) == 0 && r.listsAll(first):
-		return fmt.Errorf("the lock %s is held by %s with token %d, not as you say; leave out what you are not sure of", name, view.Harmless(first.OwnerID), first.Version)
+		return fmt.Errorf("the lock %s is held by %s with token %d, which does not match --client-id or --token; correct or omit them", name, view.Harmless(first.OwnerID), first.Version)
 	}
 	info, left := first, int(first.HolderCount)
 	for len(holders) > 0 {
@@ -125,7 +125,7 @@ func (r *releasing) takeAway(cmd *cobra.Command, locks client.RaftLockClient, na
 	if r.listsAll(info) || info.Holders[len(info.Holders)-1].AcquiredAt.After(first.LastModifiedAt) {
 		return nil
 	}
-	return fmt.Errorf("the lock %s has %d holders, and only the first %d can be listed: if %s is among the others, give its --token",
+	return fmt.Errorf("the lock %s has %d holders, and only the first %d can be listed: if %s is among the others, pass its --token",
 		name, info.HolderCount, len(info.Holders), r.clientID)
 }
 
@@ -175,7 +175,7 @@ func refusedRelease(name, holder string, err error) error {
 	case errors.Is(err, client.ErrLockNotFound):
 		return unknownLock(name)
 	case errors.Is(err, client.ErrVersionMismatch):
-		return fmt.Errorf("%s holds the lock %s with another token, %s: that grant is not yours to release", holder, name, e.Details["version"])
+		return fmt.Errorf("%s holds the lock %s with a different token, %s: nothing was released", holder, name, e.Details["version"])
 	case errors.Is(err, client.ErrNotLockOwner) && e.Details["last_version"] != "":
 		return fmt.Errorf("nobody holds the lock %s any more", name)
 	case errors.Is(err, client.ErrNotLockOwner):

@@ -241,7 +241,7 @@ func TestForcedReleaseOfAClientThatIsNotListed(t *testing.T) {
 		"x a x":   "",
 		"x x x a": "",
 		"x a b":   "",
-		"a b":     "not as you say",
+		"a b":     "which does not match",
 	} {
 		locks := new(manyHolders)
 		for i, owner := range strings.Fields(owners) {

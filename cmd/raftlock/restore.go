@@ -88,10 +88,10 @@ func assumptions(to *recovery.Target, report *recovery.Report) (text string) {
 	const remedy = "%s will not start: empty its directory, and restore again with %s.\n"
 	if len(to.Members) == 0 {
 		names := slices.Sorted(slices.Values(append([]string{to.Name}, report.Others...)))
-		text += fmt.Sprintf("WARNING: the backup has the members %s. If you have others now, "+remedy, strings.Join(names, ", "), to.Name, "--initial-cluster")
+		text += fmt.Sprintf("WARNING: the backup has the members %s. If your members have changed, "+remedy, strings.Join(names, ", "), to.Name, "--initial-cluster")
 	}
 	if strings.HasPrefix(to.Name, restoredPrefix) {
-		text += "The directory is for an instance with --join and without a name. For any other, restore again with --name.\n"
+		text += "This directory is for an instance that runs with --join and without --name. If yours has a name, restore again with --name.\n"
 	}
 	if to.ClusterName == "" {
 		text += fmt.Sprintf(`WARNING: the cluster gets the name "raftlock". If you use another, `+remedy, to.Name, "--cluster-name")
@@ -105,9 +105,9 @@ func restoredMembers(members, name, file string, empty, alone bool) ([]string, e
 	case name == "":
 		return nil, exit.Misuse("--name is required")
 	case empty == (file != ""):
-		return nil, exit.Misuse("give either --from or --empty")
+		return nil, exit.Misuse("pass either --from or --empty")
 	case alone && members != "":
-		return nil, exit.Misuse("give either --alone or --initial-cluster")
+		return nil, exit.Misuse("pass either --alone or --initial-cluster")
 	case alone:
 		return []string{name}, nil
 	case members == "" && empty:

@@ -55,7 +55,7 @@ func TestTokensGrowOnTheAdvisedWayOutOfJoin(t *testing.T) {
 		return token
 	}
 	joined := open(embed.Config{Join: []string{addr}, DataDir: joinDir})
-	wantRun(t, 0, "founded", "init", "--endpoints", addr, "--pause=0s", "--expect=1", "--timeout=2m")
+	wantRun(t, 0, "Cluster bootstrapped", "init", "--endpoints", addr, "--pause=0s", "--expect=1", "--timeout=2m")
 	wantRun(t, 0, "", "backup", "--live", "--endpoints", addr, backup)
 	before, members := lastToken(joined), "n1="+addr+",n2="+testport.Reserve(t)
 	cluster, err := embed.ParseCluster(members)

@@ -248,7 +248,7 @@ func TestServeRefuses(t *testing.T) {
 		"no name":      {[]string{"--data-dir", "d"}, exit.Usage, "--name is required"},
 		"no directory": {[]string{"--name", "n1"}, exit.Usage, "--data-dir is required"},
 		"no other member": {
-			[]string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "new")}, exit.Failed, "--initial-cluster: names no other member. For a cluster of several members, list all names and addresses, identically on every member. For a cluster of one member, give --standalone;",
+			[]string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "new")}, exit.Failed, "--initial-cluster: names no other member. For a cluster of several members, list all names and addresses, identically on every member. For a cluster of one member, pass --standalone;",
 		},
 		"a cluster that is none": {
 			append(minimal, "--initial-cluster", "n1"), exit.Usage, `--initial-cluster: members "n1"`,

@@ -114,6 +114,9 @@ func (s *asking) run(cmd *cobra.Command, _ []string) error {
 		err = view.PrintJSON(cmd.OutOrStdout(), views)
 	} else {
 		err = errors.Join(s.print(cmd.OutOrStdout(), views), printRoles(cmd.OutOrStdout(), views))
+		if lacksLeader(views) {
+			cmd.PrintErrln("raftlock: no endpoint reports a leader; run `raftlock status --cluster` to check the quorum")
+		}
 	}
 	if err != nil {
 		return err
@@ -220,7 +223,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 	if err := view.Table(out, rows); err != nil || len(behind) == 0 {
 		return err
 	}
-	if _, err := fmt.Fprintln(out, "\nThe others as the leader sees them:"); err != nil {
+	if _, err := fmt.Fprintln(out, "\nReplication, as reported by the leader:"); err != nil {
 		return err
 	}
 	return view.Table(out, append([][]string{{"MEMBER", "HAS", "BEHIND BY", "ANSWERS", "VERSION"}}, behind...))
@@ -249,6 +252,12 @@ func printRoles(out io.Writer, views []memberView) error {
 	}
 	_, err := fmt.Fprintln(out)
 	return errors.Join(err, view.Table(out, rows))
+}
+
+// lacksLeader reports whether endpoints answer, but none serves or knows a leader.
+func lacksLeader(views []memberView) bool {
+	return slices.ContainsFunc(views, func(v memberView) bool { return v.answered }) &&
+		!slices.ContainsFunc(views, func(v memberView) bool { return v.Serving || v.Leader != "" })
 }
 
 // ifKnown prints a number, or a dash if the member did not tell it.

@@ -24,6 +24,13 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
+// quorumAdvice follows the status of a cluster that has voters but no leader.
+const quorumAdvice = `No leader is reachable. If this lasts longer than an election, the quorum (more than half of the voters) is lost or cut off.
+To restore it, restart the missing voters with their data directories, or fix the network.
+If they are permanently lost, shut their machines down, and recover. DURATION is the longest TTL of your programs:
+  with --join:    raftlock recover --live --pause DURATION --dry-run
+  fixed members:  stop ALL members, and run on each survivor: raftlock recover --data-dir DIR --pause DURATION --dry-run`
+
 // clusterView is the result of status --cluster, as --json shows it.
 type clusterView struct {
 	Healthy          bool           `json:"healthy"`
@@ -133,11 +140,13 @@ func (v *clusterView) print(out io.Writer) error {
 		lines = append(lines, "PROBLEM: "+view.Harmless(autopilot.Reword(problem)))
 	}
 	switch {
-	case v.Leader == "" || v.Voters == 0:
+	case v.Leader == "" && v.Voters > 0:
+		lines = append(lines, "", quorumAdvice)
+	case v.Voters == 0:
 	case v.FailureTolerance == 0:
-		lines = append(lines, fmt.Sprintf("Voters: %d. The cluster survives no failure.", v.Voters))
+		lines = append(lines, fmt.Sprintf("Voters: %d. The cluster loses its quorum if one more voter fails.", v.Voters))
 	default:
-		lines = append(lines, fmt.Sprintf("Voters: %d. The cluster survives the failure of %d.", v.Voters, v.FailureTolerance))
+		lines = append(lines, fmt.Sprintf("Voters: %d. The cluster can lose %d and keep its quorum.", v.Voters, v.FailureTolerance))
 	}
 	if err := view.Table(out, rows); err != nil {
 		return err

@@ -48,11 +48,11 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 	for _, addr := range []string{first, other} {
 		founders[addr] = open(addr, addr)
 		awaitClusterStatus(t, 1, "raftlock init", with, "--endpoints", addr)
-		wantRun(t, 0, "founded", "init", with, "--endpoints", addr, "--pause=0s", "--expect=1", "--timeout=2m")
+		wantRun(t, 0, "Cluster bootstrapped", "init", with, "--endpoints", addr, "--pause=0s", "--expect=1", "--timeout=2m")
 	}
 	awaitClusterStatus(t, 1, "the endpoints lead to two clusters", with, "--endpoints", first+","+other)
 	second := add()
-	awaitClusterStatus(t, 0, "Voters: 2. The cluster survives no failure.", with, "--endpoints", second.PeerAddr())
+	awaitClusterStatus(t, 0, "Voters: 2. The cluster loses its quorum if one more voter fails.", with, "--endpoints", second.PeerAddr())
 	third, withoutVote := add(), add()
 	awaitClusterStatus(t, 0, `"failure_tolerance": 1`, with, "--json", "--endpoints", withoutVote.PeerAddr())
 
@@ -68,9 +68,18 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 func TestClusterStatusOfFixedMembers(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, nil)
-	awaitClusterStatus(t, 0, "Voters: 3. The cluster survives the failure of 1.", "--endpoints", f.members[0].ClientAddr())
+	awaitClusterStatus(t, 0, "Voters: 3. The cluster can lose 1 and keep its quorum.", "--endpoints", f.members[0].ClientAddr())
 	noError(t, f.members[2].Close())
-	awaitClusterStatus(t, 1, "does not answer\nVoters: 3. The cluster survives no failure.", "--endpoints", f.endpoints())
+	awaitClusterStatus(t, 1, "does not answer\nVoters: 3. The cluster loses its quorum if one more voter fails.", "--endpoints", f.endpoints())
+	noError(t, f.members[1].Close())
+	awaitClusterStatus(t, 1, quorumAdvice, "--endpoints", f.endpoints())
+	for _, line := range []string{"status", "get a --timeout=1s"} {
+		eventually(t, line+" points to the quorum", func() bool {
+			s := &session{t: t, endpoints: f.members[0].ClientAddr()}
+			s.run(strings.Fields(line)...)
+			return strings.Contains(s.said.String(), "quorum")
+		})
+	}
 }
 
 // statusServer is a member that has one answer.

@@ -61,7 +61,7 @@ func (u *ui) run(cmd *cobra.Command, _ []string) (err error) {
 	if _, err := fmt.Fprintln(cmd.OutOrStdout(), address); err != nil {
 		return err
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "Open this address in your browser. Press ^C to end.")
+	fmt.Fprintln(cmd.ErrOrStderr(), "Open this address in your browser. Press Ctrl-C to quit.")
 	<-ctx.Done()
 	return nil
 }

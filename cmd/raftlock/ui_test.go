@@ -60,7 +60,7 @@ func TestUIIsReadOnlyAndNeedsItsKey(t *testing.T) {
 	for _, c := range []struct{ method, url, says string }{
 		{"GET", address + "?format=json", `"member":"n1"`},
 		{"POST", address, "read-only"},
-		{"GET", strings.Replace(address, path.Base(address), path.Base(second), 1), "the whole address"},
+		{"GET", strings.Replace(address, path.Base(address), path.Base(second), 1), "the full URL"},
 	} {
 		eventually(t, c.says, func() bool {
 			request, err := http.NewRequest(c.method, c.url, nil)

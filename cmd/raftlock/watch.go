@@ -61,7 +61,7 @@ func (w *watching) run(cmd *cobra.Command, args []string) (err error) {
 	var failure error
 	for lock, err := range client.Watch(ctx, locks, pattern) {
 		if err != nil && failure == nil {
-			fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: the locks may have changed; trying again: %s\n", connect.Reason(err))
+			fmt.Fprintf(cmd.ErrOrStderr(), "raftlock: watch interrupted, so changes may be missed; retrying: %s\n", connect.Reason(err))
 		}
 		if failure = err; err != nil {
 			continue

@@ -99,7 +99,7 @@ func parseCertificates(text []byte) (list []*x509.Certificate, err error) {
 	case len(list) == 0:
 		return nil, explainPEM(text, errors.New("no certificate in PEM format"))
 	case len(list) != bytes.Count(text, []byte("-----BEGIN CERTIFICATE-----")):
-		return nil, errors.New("a certificate is cut off or damaged")
+		return nil, errors.New("a certificate is truncated or damaged")
 	}
 	return list, nil
 }

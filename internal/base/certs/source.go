@@ -52,7 +52,7 @@ func Open(base *tls.Config, files Files, logger *slog.Logger) (*Source, error) {
 	case base == nil:
 		base = &tls.Config{MinVersion: tls.VersionTLS12}
 	case base.GetConfigForClient != nil && files != (Files{}):
-		return nil, errors.New("GetConfigForClient would hide the files: use one of the two")
+		return nil, errors.New("GetConfigForClient and certificate files cannot be used together")
 	}
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
@@ -133,7 +133,7 @@ func (s *Source) refresh() {
 	select {
 	case <-done:
 	case <-limit.C:
-		s.log.Warn("the certificate files cannot be read in time: the old ones stay in use; check their file system")
+		s.log.Warn("reading the certificate files timed out: the old ones stay in use; check their file system")
 	}
 }
 
@@ -147,13 +147,13 @@ func (s *Source) read() {
 	if err != nil {
 		s.log.Warn("cannot use the renewed certificate: the old one stays in use until you repair the files", "error", err)
 	} else if newPair {
-		s.log.Info("a renewed certificate is in use", "file", pair.names[0], "expires", pair.value.Leaf.NotAfter)
+		s.log.Info("reloaded the certificate", "file", pair.names[0], "expires", pair.value.Leaf.NotAfter)
 	}
 	newCAs, err := cas.refresh()
 	if err != nil {
 		s.log.Warn("cannot use the changed CA file: the old CAs stay in use until you repair it", "error", err)
 	} else if newCAs {
-		s.log.Info("a changed CA file is in use", "file", cas.names[0], "cas", len(cas.value))
+		s.log.Info("reloaded the CA file", "file", cas.names[0], "cas", len(cas.value))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -213,7 +213,7 @@ func TestFilesThatHangChangeNothing(t *testing.T) {
 		if err := os.Rename(next.CA, files.CA); err != nil {
 			t.Fatal(err)
 		}
-		if source.Config() != before || !strings.Contains(log.String(), "cannot be read in time") {
+		if source.Config() != before || !strings.Contains(log.String(), "files timed out") {
 			t.Errorf("the old configuration is not in use, or the log does not say so:\n%s", log)
 		}
 		begun := time.Now()
@@ -248,7 +248,7 @@ func TestFloodOfHandshakesDoesNotQueueForTheFiles(t *testing.T) {
 		handshakes.Wait()
 		time.Sleep(reading) // for a reading that nobody waits for
 		synctest.Wait()
-		if n := strings.Count(log.String(), "cannot be read in time"); n > 0 {
+		if n := strings.Count(log.String(), "files timed out"); n > 0 {
 			t.Errorf("the log says %d times that the files hang", n)
 		}
 	})

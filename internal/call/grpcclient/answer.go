@@ -30,7 +30,7 @@ func failureOfAnswer(refusal *pb.ErrorDetail, complete bool) *failure.Failure {
 	if complete {
 		return nil
 	}
-	f := unanswered(pb.ErrorCode_INTERNAL_ERROR, true, "the member's answer says neither yes nor no")
+	f := unanswered(pb.ErrorCode_INTERNAL_ERROR, true, "the member's response has neither a result nor an error")
 	f.Final = true
 	return f
 }

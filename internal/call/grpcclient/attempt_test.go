@@ -384,7 +384,7 @@ func TestFailureTexts(t *testing.T) {
 		answer error
 		want   string
 	}{
-		{noLeader(), "client Acquire failed: no leader available: " + n1 + ": NO_LEADER (code: NO_LEADER, details: map[outcome:not_proposed])"},
+		{noLeader(), "client Acquire failed: no leader available: " + n1 + ": no leader is known (code: NO_LEADER, details: map[outcome:not_proposed])"},
 		{refusal(codes.Unavailable, unknown), "client Acquire failed: service unavailable: " + n1 + ": the leader was lost: outcome unknown: the call may have been applied (code: UNAVAILABLE, details: map[outcome:unknown])"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -44,7 +44,7 @@ const (
 type silence struct{ serves *endpoint } // the member that does
 
 func (silence) Error() string {
-	return "it does not answer any more, or has lost the cluster, and another member serves"
+	return "the member is unreachable or cut off from the quorum; another member is available"
 }
 
 // leavesSilence reports whether the call leaves a silent member. A wait for a lock always

@@ -220,7 +220,7 @@ func (p *pool) heard(e *endpoint, cluster, leader string) string {
 	p.noteCluster(e, cluster)
 	if cluster != "" && cluster != p.mu.cluster {
 		e.health.report(foreign, p.clock.Now())
-		return fmt.Sprintf("it belongs to cluster %q, and this client works with cluster %q, which it met at %s; "+
+		return fmt.Sprintf("it belongs to cluster %q, and this client works with cluster %q, first seen at %s; "+
 			"if that cluster was replaced, restart this program or call Dial again",
 			input.Printable(cluster, maxShown), p.mu.cluster, p.mu.clusterSource)
 	}

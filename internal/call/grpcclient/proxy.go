@@ -14,7 +14,7 @@ import (
 const proxyLimit = 25 * time.Second
 
 // errResend ends an attempt that has reached proxyLimit.
-var errResend = errors.New("the wait is sent again, so that no proxy ends it")
+var errResend = errors.New("resending the waiting request to avoid a proxy's idle timeout")
 
 // isFromProxy reports whether an answer has passed an HTTP proxy. A member sends neither header.
 func isFromProxy(answer ...metadata.MD) bool {

@@ -144,7 +144,11 @@ func (x *exchange) endRound(again bool) {
 
 // noteFailure notes why an endpoint failed, and says once what several have in common.
 func (x *exchange) noteFailure(f *failure.Failure) {
-	s, why := &x.routeState, cmp.Or(x.client.cfg.ReasonOf(f), f.Code.String())
+	s, why := &x.routeState, x.client.cfg.ReasonOf(f)
+	if why == "" && f.Code == pb.ErrorCode_NO_LEADER {
+		why = "no leader is known"
+	}
+	why = cmp.Or(why, f.Code.String())
 	if i := slices.IndexFunc(s.reasons, func(r reason) bool { return r.why == why }); i >= 0 {
 		s.reasons[i].where += ", " + s.at.String()
 		return

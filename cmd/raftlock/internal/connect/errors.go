@@ -22,23 +22,23 @@ func Explain(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.Is(err, client.ErrInvalidArgument), errors.Is(err, client.ErrInvalidTTL):
-		return exit.Misuse("the cluster refuses this: %s", Reason(err))
+		return exit.Misuse("the cluster rejected the request: %s", Reason(err))
 	case NotAdmitted(err): // an unknown outcome makes it ErrUnavailable, too
 	case errors.Is(err, client.ErrClusterReplaced), IsHeldBack(err):
 		return exit.New(exit.NoCluster, errors.New(Reason(err)))
 	case errors.Is(err, client.ErrUnavailable):
-		return exit.New(exit.NoCluster, unreached{"no member can be reached: " + Reason(err), "; see --endpoints, and `raftlock serve` starts a member"})
+		return exit.New(exit.NoCluster, unreached{"no member can be reached: " + Reason(err), "; check --endpoints, and that a quorum of the members is running"})
 	case errors.Is(err, client.ErrLeaderUnavailable):
-		return exit.New(exit.NoCluster, fmt.Errorf("the cluster has no leader: %s; a majority must be up, and `raftlock status` shows who is", Reason(err)))
+		return exit.New(exit.NoCluster, fmt.Errorf("the cluster has no leader: %s; run `raftlock status --cluster` to check the quorum", Reason(err)))
 	case errors.Is(err, client.ErrTimeout):
-		return noAnswer(Reason(err))
+		return noAnswer(strings.TrimSuffix(Reason(err), ": "+context.DeadlineExceeded.Error()))
 	}
 	return errors.New(Reason(err))
 }
 
 // noAnswer is the error of a call that has run out of time. A member may hang, or wait for a leader.
 func noAnswer(why string) error {
-	return Unreached(fmt.Sprintf("no answer from the cluster: %s; a majority must be up, and `raftlock status` shows who is", why))
+	return Unreached(fmt.Sprintf("no answer from the cluster: %s; run `raftlock status --cluster` to check the quorum", why))
 }
 
 // IsHeldBack reports whether the cluster has answered that it grants nothing yet: it is in its pause,

@@ -68,7 +68,7 @@ func (c *Flags) Config() (client.Config, error) {
 	cfg.RequestTimeout = c.Timeout()
 	cfg.Endpoints = parse.List(strings.Join(c.endpoints, ","))
 	if len(cfg.Endpoints) == 0 {
-		return client.Config{}, exit.Misuse("--endpoints names no member: give host:port, or several, separated by commas")
+		return client.Config{}, exit.Misuse("--endpoints is empty: pass one or more host:port addresses, separated by commas")
 	}
 	if err := checkEndpoints(cfg.Endpoints); err != nil {
 		return client.Config{}, err
@@ -100,7 +100,7 @@ func (c *Flags) asksForTLS() bool {
 func checkEndpoints(endpoints []string) error {
 	for _, endpoint := range endpoints {
 		if strings.Contains(endpoint, "=") {
-			return exit.Misuse("--endpoints: %q is not host:port: give the client address without the member's name", endpoint)
+			return exit.Misuse("--endpoints: %q is not host:port: pass the client address without the member's name", endpoint)
 		}
 	}
 	unused, err := Dial(client.Config{Endpoints: endpoints})
@@ -113,10 +113,10 @@ func checkEndpoints(endpoints []string) error {
 // setTLS puts the flags of TLS into a client's configuration.
 func (c *Flags) setTLS(cfg *client.Config) error {
 	if c.insecure {
-		return exit.Misuse("--insecure means no TLS, but other flags ask for it")
+		return exit.Misuse("--insecure cannot be used with --tls, --ca, --cert, --key or --server-name")
 	}
 	if (c.cert == "") != (c.key == "") {
-		return exit.Misuse("--cert and --key belong together")
+		return exit.Misuse("--cert and --key must be used together")
 	}
 	cfg.TLS = &tls.Config{ServerName: c.server, MinVersion: tls.VersionTLS12}
 	cfg.TLSFiles = client.TLSFiles{Cert: c.cert, Key: c.key, CA: c.ca}

@@ -25,7 +25,7 @@ import (
 
 const (
 	// lookFirst is needed because a name may have a new place by now, which a repeat would remove.
-	lookFirst = "see `raftlock member list` before you repeat it"
+	lookFirst = "check `raftlock member list` before you retry"
 	inDoubt   = "the change may have been made: " + lookFirst
 )
 
@@ -224,7 +224,7 @@ func (a *attempt) asError() error {
 	case a.isVerdict() && a.mayBeMade():
 		return errors.New(text) // the name has a new place, which a repeat would remove
 	case a.isVerdict(), code == codes.InvalidArgument:
-		text = "the cluster refuses this: " + Reason(errors.New(text))
+		text = "the cluster rejected the request: " + Reason(errors.New(text))
 	}
 	if a.mayBeMade() {
 		text += "; " + inDoubt
@@ -284,7 +284,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 	why := withoutGRPC(a.said.Message())
 	if a.said.Code() == codes.Unimplemented {
 		f.closed++
-		why = "it does not let clients see or change the members"
+		why = "the membership API is disabled"
 	}
 	f.reasons = append(f.reasons, endpoint+": "+why)
 	f.silent = f.silent || a.silent
@@ -293,9 +293,9 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 
 // noEndpoint is the error if no endpoint is left.
 func (f *failedAttempts) noEndpoint() error {
-	const advice = "with fixed members, check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers); `raftlock status --cluster` lists them without that"
+	const advice = "with fixed members, check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers); to only list the members, run `raftlock status --cluster`"
 	if f.closed == len(f.reasons) {
-		return errors.New("no endpoint lets clients see or change the members: " + advice)
+		return errors.New("the membership API is disabled on all endpoints: " + advice)
 	}
 	text := strings.Join(f.reasons, "; ")
 	if f.noLeader {
@@ -305,7 +305,7 @@ func (f *failedAttempts) noEndpoint() error {
 		return noAnswer(Reason(errors.New(text)))
 	}
 	if f.closed > 0 {
-		return exit.New(exit.NoCluster, fmt.Errorf("no endpoint takes the call: %s; %s", Reason(errors.New(text)), advice))
+		return exit.New(exit.NoCluster, fmt.Errorf("the request failed on all endpoints: %s; %s", Reason(errors.New(text)), advice))
 	}
 	return Explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
 }

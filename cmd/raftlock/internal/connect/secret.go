@@ -54,7 +54,7 @@ func ReadSecret(file string) (text string, keys *secret.Keyring, err error) {
 // setSecret lets a client connect as an instance does.
 func (c *Flags) setSecret(cfg *client.Config) error {
 	if c.insecure || c.ca != "" || c.cert != "" || c.key != "" || c.server != "" {
-		return exit.Misuse("--secret-file replaces --ca, --cert, --key, --server-name and --insecure: give only one kind")
+		return exit.Misuse("--secret-file cannot be used with --ca, --cert, --key, --server-name or --insecure")
 	}
 	_, keys, err := ReadSecret(c.secretFile)
 	if err != nil {

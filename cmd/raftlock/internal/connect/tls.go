@@ -24,7 +24,7 @@ func CheckFiles(prefix string, files client.TLSFiles) error {
 	names := []string{files.Cert, files.Key, files.CA}
 	pipe := slices.IndexFunc(names, isPipe)
 	if pipe >= 0 && (err != nil || readFiles(prefix, files) != nil) { // somebody may fill it for each read
-		return exit.Misuse("%s is a pipe: give a regular file, because raftlock reads it for each connection", names[pipe])
+		return exit.Misuse("%s is a pipe: use a regular file, because raftlock reads it for each connection", names[pipe])
 	}
 	return err
 }

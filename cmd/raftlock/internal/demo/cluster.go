@@ -66,13 +66,13 @@ func (t *trio) ready(ctx context.Context, name string) error {
 	case <-m.Ready():
 		return nil
 	case <-m.Done():
-		return fmt.Errorf("member %s has ended: %w", name, errors.Join(m.Err(), errEnded))
+		return fmt.Errorf("member %s stopped: %w", name, errors.Join(m.Err(), errEnded))
 	case <-ctx.Done():
 		return fmt.Errorf("wait for member %s: %w", name, context.Cause(ctx))
 	}
 }
 
-var errEnded = errors.New("the member does not run")
+var errEnded = errors.New("the member is not running")
 
 // kill ends a member as the death of its process would look from outside: its
 // connections break and nobody is told why. That it is closed afterwards, as

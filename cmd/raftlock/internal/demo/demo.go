@@ -37,7 +37,7 @@ func Run(ctx context.Context, out io.Writer) (err error) {
 	begun := time.Now()
 	dir, err := os.MkdirTemp("", "raftlock-demo-")
 	if err != nil {
-		return fmt.Errorf("make a temporary directory: %w", err)
+		return fmt.Errorf("create a temporary directory: %w", err)
 	}
 	defer func() {
 		if e := dirtree.Remove(dir); e != nil {

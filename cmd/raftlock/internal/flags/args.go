@@ -15,7 +15,7 @@ func Exactly(names ...string) cobra.PositionalArgs {
 		case len(args) < len(names):
 			return fmt.Errorf("%s is missing: %s", names[len(args)], line)
 		case len(args) > len(names):
-			return fmt.Errorf("%q is too much: %s", args[len(names)], line)
+			return fmt.Errorf("unexpected argument %q; usage: %s", args[len(names)], line)
 		}
 		return nil
 	}

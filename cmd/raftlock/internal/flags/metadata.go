@@ -15,7 +15,7 @@ type Metadata map[string]string
 func (p *Metadata) Set(arg string) error {
 	noPair := func(s string) bool { return !strings.Contains(s, "=") }
 	if noPair(arg) {
-		return errors.New("it must be key=value")
+		return errors.New("expected key=value")
 	}
 	list, err := csv.NewReader(strings.NewReader(arg)).Read()
 	if err != nil || strings.ContainsAny(arg, "\r\n") || slices.ContainsFunc(list, noPair) {

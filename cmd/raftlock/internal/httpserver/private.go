@@ -34,7 +34,7 @@ func requireKey(key string, next http.Handler) http.Handler {
 		w.Header().Set("Referrer-Policy", "no-referrer")
 		hasKey := subtle.ConstantTimeCompare([]byte(strings.Trim(r.URL.Path, "/")), []byte(key)) == 1
 		if !hasKey || isForeign(r) {
-			http.Error(w, "paste the whole address that raftlock ui has printed into the address bar", http.StatusForbidden)
+			http.Error(w, "access key missing or invalid: open the full URL that raftlock ui printed", http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -43,7 +43,7 @@ func (c *Cron) Register(cmd *cobra.Command) {
 // Arguments reads NAME EXPRESSION -- COMMAND [ARG...].
 func (c *Cron) Arguments(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() != 2 || len(args) == 2 {
-		return fmt.Errorf(`give a name, an expression in quotes, and a command: %s NAME "0 2 * * *" -- COMMAND`, cmd.CommandPath())
+		return fmt.Errorf(`expected a name, an expression in quotes, and a command: %s NAME "0 2 * * *" -- COMMAND`, cmd.CommandPath())
 	}
 	c.name, c.expression, c.command = args[0], args[1], args[2:]
 	return nil
@@ -57,7 +57,7 @@ func (c *Cron) Run(cmd *cobra.Command, _ []string) error {
 	case err != nil:
 		return err
 	case !known:
-		return exit.Misuse("--catch-up %q is not known: give newest, all or none", c.catchUp)
+		return exit.Misuse("invalid --catch-up %q: use newest, all or none", c.catchUp)
 	case c.maxHold < 0:
 		return exit.Misuse("--max-hold %v must not be negative", c.maxHold)
 	case c.drain < 0:
@@ -120,7 +120,7 @@ func (c *Cron) report(due time.Time, err error) {
 		return
 	}
 	if due.IsZero() {
-		c.warn("the job %s waits for the cluster: %s", c.name, connect.Reason(err))
+		c.warn("the job %s is waiting for the cluster: %s", c.name, connect.Reason(err))
 		return
 	}
 	c.warn("the job %s, due at %s, has failed: %s", c.name, due.Format(time.RFC3339), connect.Reason(err))

@@ -114,11 +114,11 @@ func (l *Lock) Arguments(cmd *cobra.Command, args []string) error {
 	case len(args) == 0 || dash == 0:
 		return fmt.Errorf("the name of the lock is missing: %s NAME -- COMMAND", cmd.CommandPath())
 	case dash < 0:
-		return fmt.Errorf("the command is missing, which comes after two dashes: %s %s [flags] -- COMMAND", cmd.CommandPath(), args[0])
+		return fmt.Errorf("the command is missing; usage: %s %s [flags] -- COMMAND", cmd.CommandPath(), args[0])
 	case dash > 1:
-		return fmt.Errorf("%q is too much before the two dashes: name further locks with --and", args[1])
+		return fmt.Errorf("unexpected argument %q before --: name additional locks with --and", args[1])
 	case len(args) == dash:
-		return errors.New("there is no command after the two dashes")
+		return errors.New("no command after --")
 	}
 	l.name, l.command = args[0], args[1:]
 	return nil
@@ -129,9 +129,9 @@ func (l *Lock) check(cmd *cobra.Command) error {
 	changed := cmd.Flags().Changed
 	switch {
 	case l.ttl < shortestTTL:
-		return exit.Misuse("--ttl %v is too short: give at least %v, so that there is time to end the command if a renewal fails", l.ttl, shortestTTL)
+		return exit.Misuse("--ttl %v is too short: use at least %v, so that there is time to terminate the command if a renewal fails", l.ttl, shortestTTL)
 	case l.try && changed("wait"):
-		return exit.Misuse("--try does not wait, --wait does: give one of them")
+		return exit.Misuse("--try and --wait cannot be used together")
 	case changed("wait") && l.wait <= 0:
 		return exit.Misuse("--wait %v must be positive: to not wait at all, use --try", l.wait)
 	case l.linger < 0 || l.linger > longestLinger:
@@ -139,7 +139,7 @@ func (l *Lock) check(cmd *cobra.Command) error {
 	case l.grace < 0:
 		return exit.Misuse("--kill-after %v must not be negative", l.grace)
 	case l.grace > l.ttl/3:
-		return exit.Misuse("--kill-after %v is more than a third of --ttl %v: make the one shorter or the other longer", l.grace, l.ttl)
+		return exit.Misuse("--kill-after %v is more than a third of --ttl %v: lower --kill-after or raise --ttl", l.grace, l.ttl)
 	case !changed("kill-after"):
 		l.grace = min(usualGrace, l.ttl/6)
 	}
@@ -371,12 +371,12 @@ func (s *invocation) notRun(err error) error {
 	case errors.Is(err, supervise.ErrLate):
 		return exit.New(exit.Lost, fmt.Errorf("the lock was lost before the command could start: %w", err))
 	case ok && errors.Is(err, fs.ErrNotExist):
-		return exit.New(exit.NotFound, fmt.Errorf("%s is not there, or its interpreter is not", path.Path))
+		return exit.New(exit.NotFound, fmt.Errorf("%s or its interpreter was not found", path.Path))
 	case ok:
 		return exit.New(exit.NotExecutable, fmt.Errorf("%s cannot be executed: %w", path.Path, path.Err))
 	}
 	if sig := s.ending(); sig != nil { // a signal for the whole job also ends a watchdog that is still starting
-		return exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("%v before the command had started", sig))
+		return exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("received a signal (%v) before the command started", sig))
 	}
 	return exit.New(exit.OwnFault, err)
 }
@@ -405,7 +405,7 @@ func (l *Lock) release(w *witness, held *client.Held, loud bool) error {
 	err := held.Release(ctx)
 	w.awaitReleases(ctx)
 	if w.takenAway() || errors.Is(err, client.ErrLockLost) && grantIsOver(err) {
-		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command had ended: another may have had it meanwhile", l.what()))
+		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command finished: another client may have held it in the meantime", l.what()))
 	}
 	if loud {
 		l.warnIfKept(w)
@@ -426,7 +426,7 @@ func (l *Lock) ended(s *invocation, result supervise.Result, held holding) error
 	if result.Reason == supervise.LockLost && !grantIsOver(held.Err()) {
 		result.Reason = supervise.OutOfTime // the hold and the watchdog give up at the same time
 	}
-	const over = "the command was ended, unless it had finished by then" // after a stop, this process cannot know
+	const over = "the command was terminated if it was still running" // after a stop, this process cannot know
 	switch result.Reason {
 	case supervise.OutOfTime:
 		why := s.witness.whyNotRenewed()
@@ -437,7 +437,7 @@ func (l *Lock) ended(s *invocation, result supervise.Result, held holding) error
 	case supervise.LockLost:
 		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost (%s); %s", l.what(), connect.Reason(held.Err()), over))
 	case supervise.Unwatched:
-		return exit.New(exit.OwnFault, errors.New("the watchdog was killed or stopped; the command was ended, as nobody would have ended it in time"))
+		return exit.New(exit.OwnFault, errors.New("the watchdog was killed or stopped; the command was terminated so that it cannot outlive the lock"))
 	}
 	status, ok := result.State.Sys().(syscall.WaitStatus)
 	if !ok || !status.Signaled() {

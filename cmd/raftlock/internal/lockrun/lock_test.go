@@ -35,7 +35,7 @@ func TestLockTellsWhyItWasNotRenewed(t *testing.T) {
 // If raftlock was stopped beyond the TTL, it cannot know whether the command had finished in time.
 func TestLossDoesNotClaimThatTheCommandWasCutOff(t *testing.T) {
 	err := (&Lock{name: "a"}).ended(&invocation{witness: newWitness(nil, 0, "a")}, supervise.Result{Reason: supervise.OutOfTime}, stillHeld{})
-	if !strings.HasSuffix(err.Error(), "unless it had finished by then") {
+	if !strings.HasSuffix(err.Error(), "if it was still running") {
 		t.Error(err)
 	}
 }

@@ -33,9 +33,9 @@ func (o *Once) Register(cmd *cobra.Command) {
 func (o *Once) Run(cmd *cobra.Command, _ []string) error {
 	switch {
 	case !cmd.Flags().Changed("every"):
-		return exit.Misuse("--every is missing: give 20h for a nightly job, 50m for an hourly one")
+		return exit.Misuse("--every is missing: use 20h for a nightly job, 50m for an hourly one")
 	case o.every < time.Second:
-		return exit.Misuse("--every %v is too short: give at least 1s", o.every)
+		return exit.Misuse("--every %v is too short: use at least 1s", o.every)
 	}
 	return o.run(cmd, o.runJob)
 }
@@ -122,10 +122,10 @@ func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	end := o.ended(s, result, t)
 	switch {
 	case result.Reason == supervise.ByItself && (lost || s.witness.takenAway()):
-		end = exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command had ended: the job does not count as done", o.what()))
+		end = exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command finished: the job does not count as done", o.what()))
 	case exited:
 		sig := <-told
-		end = exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("the command was told to end (%v): the job %s does not count as done", sig, o.name))
+		end = exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("the command received a signal (%v): the job %s does not count as done", sig, o.name))
 	}
 	return s.withInterrupt(result, end)
 }
@@ -141,7 +141,7 @@ func (o *Once) succeeded(w *witness, unrecorded error) error {
 		counts = ""
 	}
 	if w.takenAway() {
-		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before its release: another may have had it meanwhile%s", o.what(), counts))
+		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before its release: another client may have held it in the meantime%s", o.what(), counts))
 	}
 	return nil
 }

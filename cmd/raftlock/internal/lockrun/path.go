@@ -20,7 +20,7 @@ func find(command string) (string, error) {
 	case err == nil:
 		return path, nil
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, fs.ErrNotExist):
-		return "", exit.New(exit.NotFound, fmt.Errorf("there is no command %q", command))
+		return "", exit.New(exit.NotFound, fmt.Errorf("command %q not found", command))
 	}
 	if e, ok := errors.AsType[*exec.Error](err); ok {
 		err = e.Err

@@ -27,9 +27,9 @@ func (s *sharing) check(cmd *cobra.Command) error {
 	hasPermits := cmd.Flags().Changed("permits")
 	switch {
 	case s.shared && hasPermits:
-		return exit.Misuse("--shared allows any number of holders, --permits a certain number: give one of them")
+		return exit.Misuse("--shared and --permits cannot be used together")
 	case (s.shared || hasPermits) && cmd.Flags().Changed("and"):
-		return exit.Misuse("--and holds its locks alone: it cannot go with --shared or --permits")
+		return exit.Misuse("--and takes exclusive locks, so it cannot be used with --shared or --permits")
 	case s.shared:
 		s.weight, s.limit = 1, client.Unlimited
 	case hasPermits:

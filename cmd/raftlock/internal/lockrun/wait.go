@@ -60,7 +60,7 @@ func (l *Lock) dialInTime(ctx context.Context, dial func() (client.Client, error
 	case <-ctx.Done():
 		return nil, l.interrupted(exit.SignalOf(ctx), nil)
 	case <-late:
-		return nil, exit.New(exit.NoCluster, fmt.Errorf("did not get the lock %s: the file system hangs; check the command, PATH, --ca, --cert and --key", l.what()))
+		return nil, exit.New(exit.NoCluster, fmt.Errorf("did not get the lock %s: the file system is stalled; check the command, PATH, --ca, --cert and --key", l.what()))
 	}
 }
 
@@ -202,7 +202,7 @@ func (l *Lock) tellHolder(ctx context.Context, locks *witness) {
 	for _, name := range l.names() {
 		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
 		if err == nil && info.OwnerID != "" && !locks.has(name) && !supervise.StopsAtAWrite() {
-			l.say("waiting for the lock %s, which %s has", name, view.Harmless(info.OwnerID))
+			l.say("waiting for the lock %s, held by %s", name, view.Harmless(info.OwnerID))
 		}
 	}
 }
@@ -214,7 +214,7 @@ func (l *Lock) notAcquired(ctx context.Context, locks client.Client, err error) 
 	case connect.IsHeldBack(err):
 		return exit.New(exit.NoCluster, err)
 	case errors.Is(err, client.ErrLockHeld) && !errors.Is(err, client.ErrTimeout):
-		holder := "another"
+		holder := "another client"
 		if e != nil && e.Details["owner_id"] != "" {
 			holder = view.Harmless(e.Details["owner_id"])
 		}
@@ -222,7 +222,7 @@ func (l *Lock) notAcquired(ctx context.Context, locks client.Client, err error) 
 	case errors.Is(err, client.ErrTimeout) && !isOutage(err):
 		return l.timedOut(ctx, locks, err)
 	case errors.Is(err, client.ErrWaitQueueFull):
-		return exit.New(exit.NotAcquired, fmt.Errorf("too many wait for the lock %s already", l.what()))
+		return exit.New(exit.NotAcquired, fmt.Errorf("the wait queue of the lock %s is full; try again later", l.what()))
 	case errors.Is(err, client.ErrNotWaiting):
 		return exit.New(exit.NotAcquired, fmt.Errorf("the wait for the lock %s was cancelled", l.what()))
 	case errors.Is(err, client.ErrLockLost):
@@ -239,7 +239,7 @@ func (l *Lock) timedOut(ctx context.Context, locks client.Client, err error) err
 	if l.wait > 0 && (errors.Is(err, client.ErrLockHeld) || l.heldByAnother(ctx, locks)) {
 		return exit.New(exit.NotAcquired, fmt.Errorf("did not get the lock %s within %v", l.what(), l.wait))
 	}
-	return exit.New(exit.NoCluster, fmt.Errorf("did not get the lock %s: the cluster did not answer in time; `raftlock status` shows which members answer", l.what()))
+	return exit.New(exit.NoCluster, fmt.Errorf("did not get the lock %s: the cluster did not answer in time; run `raftlock status --cluster` to check the quorum", l.what()))
 }
 
 // heldByAnother reports whether the cluster names another holder for one of the locks. An answer

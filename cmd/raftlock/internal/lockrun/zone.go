@@ -29,7 +29,7 @@ func (z *Zone) Options(cmd *cobra.Command, expression string) ([]schedule.Option
 	}
 	location, err := time.LoadLocation(z.name)
 	if err != nil {
-		return nil, exit.Misuse("--time-zone %q is not known: give a name such as Europe/Berlin", z.name)
+		return nil, exit.Misuse("unknown --time-zone %q: use a name such as Europe/Berlin", z.name)
 	}
 	return []schedule.Option{schedule.WithLocation(location)}, nil
 }

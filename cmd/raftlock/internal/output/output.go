@@ -120,7 +120,7 @@ func (q *outputQueue) run() {
 		for line := range bytes.Lines(backlog) {
 			lost = q.tellLost(lost)
 			if _, err := q.to.Write(line); err != nil {
-				fmt.Fprintf(q.failures, "raftlock: a line of output is lost, the member goes on: %v\n", err)
+				fmt.Fprintf(q.failures, "raftlock: cannot write a line of output; the member keeps running: %v\n", err)
 				lost++
 			}
 		}
@@ -145,7 +145,7 @@ func (q *outputQueue) tellLost(lost int) int {
 	if lost == 0 {
 		return 0
 	}
-	if _, err := fmt.Fprintf(q.to, "raftlock: %d lines are missing here: this output was full\n", lost); err != nil {
+	if _, err := fmt.Fprintf(q.to, "raftlock: %d lines were dropped because the output was blocked\n", lost); err != nil {
 		return lost
 	}
 	return 0

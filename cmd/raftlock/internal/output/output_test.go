@@ -26,7 +26,7 @@ func TestOutputQueueDropsAndSaysSo(t *testing.T) {
 			_ = pipe.Close()
 		}()
 		got, err := io.ReadAll(reader)
-		want := "first\n" + strings.Repeat(line, 4) + "raftlock: 3 lines are missing here: this output was full\n"
+		want := "first\n" + strings.Repeat(line, 4) + "raftlock: 3 lines were dropped because the output was blocked\n"
 		if err != nil || string(got) != want {
 			t.Errorf("read %d bytes that end with %q, %v; want %d", len(got), got[max(0, len(got)-70):], err, len(want))
 		}

@@ -59,8 +59,8 @@ func (s *Server) applyJoin(cmd *cobra.Command) {
 // flagged is a member's error in the words of this command: it names flags instead of fields.
 func flagged(err error) error {
 	words := []string{
-		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:", "(or set Insecure)", "(or give --insecure)",
-		"InitialCluster", "--initial-cluster", "set Standalone", "give --standalone", "Standalone", "--standalone", "AutoInit", "--auto-init",
+		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:", "(or set Insecure)", "(or pass --insecure)",
+		"InitialCluster", "--initial-cluster", "set Standalone", "pass --standalone", "Standalone", "--standalone", "AutoInit", "--auto-init",
 	}
 	for _, setting := range settings.Member() {
 		if setting.Field != "" {

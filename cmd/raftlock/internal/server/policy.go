@@ -22,13 +22,13 @@ type policyFlags struct {
 func (g *policyFlags) check(cfg *embed.Config) error {
 	switch {
 	case g.policy != "" && g.noPolicy:
-		return exit.Misuse("--policy and --no-policy exclude each other")
+		return exit.Misuse("--policy and --no-policy cannot be used together")
 	case g.policy != "" && cfg.ClientTLSFiles.CA == "" && cfg.Secret == "":
-		return exit.Misuse("--policy needs --client-ca: it knows clients by their certificates")
+		return exit.Misuse("--policy needs --client-ca: clients are identified by their certificates")
 	case g.policy != "" || g.noPolicy || cfg.Insecure || connect.IsLoopback(cfg.ListenClient) || cfg.ClientTLSFiles.Cert == "":
 		return nil
 	}
-	return exit.Misuse("--policy is required to serve clients at %s: without it, every client can take, see and force every lock (or give --no-policy)", cfg.ListenClient)
+	return exit.Misuse("--policy is required to serve clients at %s: without it, every client can acquire, inspect and force-release every lock (or pass --no-policy)", cfg.ListenClient)
 }
 
 // start sets Authorize, and Audit if that has a file. It follows the policy file until stop is called.
@@ -63,6 +63,6 @@ func (g *policyFlags) start(cfg *embed.Config) (stop func(), err error) {
 // warn follows the line with which a member starts.
 func (g *policyFlags) warn(cfg *embed.Config) {
 	if g.policy == "" && cfg.ServeMembers && cfg.Secret == "" { // with a secret, only those may who have it
-		cfg.Logger.Warn("every client may add and remove members: give --policy, or --allow-member-changes=false", "clients_at", cfg.ListenClient)
+		cfg.Logger.Warn("every client may add and remove members: pass --policy, or --allow-member-changes=false", "clients_at", cfg.ListenClient)
 	}
 }

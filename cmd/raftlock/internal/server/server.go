@@ -214,9 +214,9 @@ func (s *Server) checkHTTP(flag, addr string) error {
 	switch {
 	case addr == "" || s.hasSecret() || s.cfg.Insecure || connect.IsLoopback(addr):
 	case s.cfg.ClientTLSFiles.Cert == "":
-		return exit.Misuse("%s %s is not a loopback address, so it needs TLS: give --client-cert and --client-key, or --insecure", flag, addr)
+		return exit.Misuse("%s %s is not a loopback address, so it needs TLS: pass --client-cert and --client-key, or --insecure", flag, addr)
 	case s.guarding.policy == "" && !s.guarding.noPolicy:
-		return exit.Misuse("%s %s is not a loopback address, so it needs --policy: without it, every client sees every lock (or give --no-policy)", flag, addr)
+		return exit.Misuse("%s %s is not a loopback address, so it needs --policy: without it, every client sees every lock (or pass --no-policy)", flag, addr)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ func checkFiles(side string, files embed.TLSFiles) error {
 	case files.Cert == "" || files.Key == "":
 		return exit.Misuse("--%s-cert and --%s-key are both needed for TLS", side, side)
 	case files.CA == "" && side == "peer": // who is accepted there can take any lock
-		return exit.Misuse("--peer-ca is required: only a certificate from this CA makes a peer a member")
+		return exit.Misuse("--peer-ca is required: members use it to authenticate each other")
 	}
 	return connect.CheckFiles("--"+side+"-", files)
 }

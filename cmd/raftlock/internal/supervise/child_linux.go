@@ -164,7 +164,7 @@ func (c *child) reap() (*os.ProcessState, error) {
 		return nil, fmt.Errorf("wait for the command: %w", err)
 	}
 	if c.gate.unread && c.cmd.ProcessState.Exited() { // a signal would have ended the command, too
-		return nil, fmt.Errorf("start the command: raftlock has crashed before it (%v)", c.cmd.ProcessState)
+		return nil, fmt.Errorf("start the command: raftlock's launcher process crashed (%v)", c.cmd.ProcessState)
 	}
 	return c.cmd.ProcessState, nil
 }

@@ -41,7 +41,7 @@ func processes() (map[int]process, error) {
 	if self, err := os.Readlink("/proc/self"); err != nil {
 		return nil, fmt.Errorf("list the processes: %w", err)
 	} else if self != strconv.Itoa(os.Getpid()) {
-		return nil, errors.New("list the processes: /proc is that of another PID namespace; mount the own one, as unshare --mount-proc does")
+		return nil, errors.New("list the processes: /proc belongs to another PID namespace; remount it, for example with unshare --mount-proc")
 	}
 	table := map[int]process{}
 	for range 2 { // the second pass is short, and finds who was born during the first

@@ -248,7 +248,7 @@ func TestSlowReadThatFailsIsFollowedBySIGKILL(t *testing.T) {
 	r.hears("waiting")
 	group, dog := r.pidIn("pid"), r.watchdog()
 	r.kill(unix.SIGKILL)
-	eventually(t, "the watchdog has begun", func() bool { return strings.Contains(r.log.String(), "nobody renews") })
+	eventually(t, "the watchdog has begun", func() bool { return strings.Contains(r.log.String(), "no longer renewed") })
 	r.tell("go")
 	eventually(t, "the command is halted", func() bool { return !r.lives() || r.child(group).state == 'T' })
 	<-time.After(blindPatience)
@@ -672,7 +672,7 @@ func TestLockWithinALock(t *testing.T) {
 			r := start(t, job{Script: script, TTL: long, Grace: 300 * time.Millisecond})
 			inner := r.command().parent
 			r.kill(unix.SIGKILL)
-			eventually(t, "the watchdog has begun", func() bool { return strings.Contains(r.log.String(), "nobody renews") })
+			eventually(t, "the watchdog has begun", func() bool { return strings.Contains(r.log.String(), "no longer renewed") })
 			// The watchdog's SIGKILL does this a moment later. Here it always
 			// comes before the watchdog's next look.
 			_ = unix.Kill(inner, unix.SIGKILL) // it may be dead already

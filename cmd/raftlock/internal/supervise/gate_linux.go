@@ -37,7 +37,7 @@ type refusal struct {
 func newGate(path string, args []string) (cmd *exec.Cmd, g *gate, far *os.File, err error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, nil, nil, fmt.Errorf("make a pair of sockets: %w", err)
+		return nil, nil, nil, fmt.Errorf("create a socket pair: %w", err)
 	}
 	near, far := os.NewFile(uintptr(pair[0]), "gate"), os.NewFile(uintptr(pair[1]), "gate")
 	if _, err := unix.FcntlInt(uintptr(pair[1]), unix.F_SETFD, 0); err != nil {
@@ -63,7 +63,7 @@ func (g *gate) open() error {
 	if g.unread = errors.Is(err, unix.EPIPE); g.unread {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("open the gate: %w", err)
+		return fmt.Errorf("write to the launcher process: %w", err)
 	}
 	said, err := io.ReadAll(g.end)
 	g.unread = errors.Is(err, unix.ECONNRESET)
@@ -71,11 +71,11 @@ func (g *gate) open() error {
 		return nil // its end was closed: by exec, or by a death before or after it has read
 	}
 	if err != nil {
-		return fmt.Errorf("hear from the gate: %w", err)
+		return fmt.Errorf("read from the launcher process: %w", err)
 	}
 	var r refusal
 	if err := json.Unmarshal(said, &r); err != nil {
-		return fmt.Errorf("hear from the gate: %w", err)
+		return fmt.Errorf("read from the launcher process: %w", err)
 	}
 	return r.Errno
 }
@@ -92,7 +92,7 @@ func passGate(args []string, log io.Writer) int {
 		}
 	}
 	if fd < 0 {
-		complain(log, "this mode is for its own use")
+		complain(log, "this mode is for internal use only")
 		return 1
 	}
 	return become(getReady(fd), args[1], args[2:], log)

@@ -29,7 +29,7 @@ type timer int
 func newTimer() (timer, error) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
-		return 0, fmt.Errorf("make a timer: %w", err)
+		return 0, fmt.Errorf("create a timer: %w", err)
 	}
 	return timer(fd), nil
 }

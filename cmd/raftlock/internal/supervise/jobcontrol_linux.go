@@ -181,7 +181,7 @@ func (s *supervisor) continueSuspended(table map[int]process) {
 func (s *supervisor) suspend(table map[int]process, mine bool) {
 	if s.Notice != nil && mine {
 		left := s.dueAt(s.end).Sub(Now()).Truncate(time.Second)
-		s.Notice(fmt.Sprintf("stopped, and renewing nothing; if it is not continued within %v, the lock is lost and the command ended", left))
+		s.Notice(fmt.Sprintf("suspended, so the lock is not being renewed; resume within %v, or the lock is lost and the command is terminated", left))
 		if s.continued(table) {
 			return // the notice has taken its time, and no second SIGCONT would come
 		}

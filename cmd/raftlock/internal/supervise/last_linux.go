@@ -21,7 +21,7 @@ type lastSignal struct {
 func (l *lastSignal) open() error {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("make a pair of sockets: %w", err)
+		return fmt.Errorf("create a socket pair: %w", err)
 	}
 	l.held, l.sender = os.NewFile(uintptr(pair[0]), "held"), os.NewFile(uintptr(pair[1]), "sender")
 	return nil
@@ -31,7 +31,7 @@ func (l *lastSignal) open() error {
 func (l *lastSignal) aim(pid int) error {
 	var pipe [2]int
 	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
-		return fmt.Errorf("make a pipe: %w", err)
+		return fmt.Errorf("create a pipe: %w", err)
 	}
 	defer func() { _, _ = unix.Close(pipe[0]), unix.Close(pipe[1]) }() // the message keeps them open
 	if err := unix.Sendmsg(int(l.sender.Fd()), []byte{0}, unix.UnixRights(pipe[:]...), nil, 0); err != nil {

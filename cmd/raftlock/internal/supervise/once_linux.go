@@ -26,7 +26,7 @@ const (
 func newTermOnce() (termOnce, error) {
 	fd, err := unix.Eventfd(termUnsent, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
-		return termOnce{}, fmt.Errorf("make an eventfd: %w", err)
+		return termOnce{}, fmt.Errorf("create an eventfd: %w", err)
 	}
 	return termOnce{os.NewFile(uintptr(fd), "term")}, nil
 }

@@ -35,11 +35,11 @@ func startWatchdog(log *os.File, hold ...*os.File) (w *watchdog, err error) {
 	}()
 	theirIn, orders, err := os.Pipe()
 	if err != nil {
-		return nil, fmt.Errorf("make a pipe: %w", err)
+		return nil, fmt.Errorf("create a pipe: %w", err)
 	}
 	said, theirOut, err := os.Pipe()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make a pipe: %w", err), theirIn.Close(), orders.Close())
+		return nil, errors.Join(fmt.Errorf("create a pipe: %w", err), theirIn.Close(), orders.Close())
 	}
 	w = &watchdog{cmd: exec.Command(self, watchdogMode), orders: orders, term: term, said: make(chan string)}
 	w.cmd.Stdin, w.cmd.Stdout, w.cmd.Stderr = theirIn, theirOut, log
@@ -74,15 +74,15 @@ func (w *watchdog) tell(o order) error { return w.tellWithin(o, writeLimit) }
 func (w *watchdog) tellWithin(o order, limit time.Duration) error {
 	line, err := json.Marshal(o)
 	if err != nil {
-		return fmt.Errorf("encode an order: %w", err)
+		return fmt.Errorf("encode a message to the watchdog: %w", err)
 	}
 	if err := w.orders.SetWriteDeadline(time.Now().Add(limit)); err != nil {
-		return fmt.Errorf("bound an order: %w", err)
+		return fmt.Errorf("set the write deadline for the watchdog: %w", err)
 	}
 	line = append(line, '\n')
 	// A pause of this process can use up the limit before Write has tried. So try once more.
 	if n, err := w.orders.Write(line); err != nil && !writeAtOnce(w.orders, line[n:]) {
-		return fmt.Errorf("order the watchdog: %w", err)
+		return fmt.Errorf("write to the watchdog: %w", err)
 	}
 	return nil
 }

@@ -105,7 +105,7 @@ func (s *supervisor) start() (err error) {
 	s.family.group = s.child.pid
 	s.family.session, _ = unix.Getsid(0) // it cannot fail for this process
 	if err := s.last.aim(s.child.pid); err != nil {
-		complain(s.Stderr, "ask for a signal when raftlock and its watchdog die: "+err.Error())
+		complain(s.Stderr, "warning: the command will get no SIGTERM if both raftlock and its watchdog are killed: "+err.Error())
 	}
 	s.tty = openTerminal()
 	if err := s.release(); err != nil {
@@ -158,9 +158,9 @@ func (s *supervisor) arm() error {
 			ready = nil
 		case word, ok := <-said:
 			if !ok {
-				return errors.New("the watchdog has ended before it was armed")
+				return errors.New("the watchdog exited during startup")
 			} else if word != saidArmed {
-				return fmt.Errorf("the watchdog does not work: it said %q", word)
+				return fmt.Errorf("the watchdog failed to start: unexpected reply %q", word)
 			}
 			said = nil
 		case end := <-s.Ends:
@@ -169,7 +169,7 @@ func (s *supervisor) arm() error {
 			return ErrLate
 		case <-seconds:
 			if waited++; waited == armSeconds {
-				return fmt.Errorf("the processes of raftlock have not started within %ds; the command has not run", armSeconds)
+				return fmt.Errorf("the watchdog or launcher process did not start within %ds; the command has not run", armSeconds)
 			}
 		}
 	}

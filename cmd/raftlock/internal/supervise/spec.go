@@ -14,7 +14,7 @@ var ErrUnsupported = errors.New("running a command under a lock needs Linux")
 // ErrLate is returned by Run when the first end is so near that the command
 // would have to be ended before it has begun, or when the lock is lost by then.
 // Nothing was run.
-var ErrLate = errors.New("no time is left to run the command in")
+var ErrLate = errors.New("too little of the TTL remains")
 
 // Instant is a point in time on a clock that all processes of this machine share
 // and that goes on while the machine is suspended, in nanoseconds.

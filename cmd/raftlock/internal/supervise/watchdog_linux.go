@@ -174,7 +174,7 @@ func (w *watcher) run() error {
 				return nil
 			case !ok:
 				w.orders = nil
-				w.begin("nobody renews the lock " + w.Name + " any more, as raftlock was killed; its command is ended")
+				w.begin("raftlock was killed, so the lock " + w.Name + " is no longer renewed; terminating the command")
 			default:
 				w.take(o)
 			}
@@ -298,7 +298,7 @@ func (w *watcher) look() {
 	w.startRead()
 	w.forget()
 	if !w.ending && Now() >= w.termAt() && !w.orders.waiting() { // a new end may have come during a pause
-		w.begin("the lock " + w.Name + " was not renewed in time; its command is ended")
+		w.begin("the lock " + w.Name + " was not renewed in time; terminating the command")
 	}
 	if !w.ending {
 		return

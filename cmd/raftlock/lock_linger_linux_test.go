@@ -44,7 +44,7 @@ func TestLingerKeepsTheLockUntilBackgroundWorkFinishes(t *testing.T) {
 
 func TestLingerExpiresWithAWarning(t *testing.T) {
 	t.Parallel()
-	const script = `sleep 600 & until grep -q sleep /proc/$!/comm; do :; done; printf %s $!; exit 3`
+	const script = `sleep 100 >/dev/null 2>&1 & until grep -q sleep /proc/$!/comm; do :; done; printf %s $!; exit 3`
 	f := newFleet(t, 1, nil)
 	for _, line := range []string{"lock a --linger 0s", "once a --every 1h --linger 100ms"} {
 		p := f.raftlock(append(strings.Fields(line), "--", "sh", "-c", script)...)

@@ -17,13 +17,19 @@ var (
 	brokenLogName       = regexp.MustCompile(`^wal\.new\.broken\.[0-9.]+$`) // a log that etcd's code could not finish
 )
 
+// readOptionalDir lists a directory that may be missing. On Windows, os.ReadDir also reports
+// fs.ErrNotExist for a file in the directory's place.
+func readOptionalDir(dir string) ([]fs.DirEntry, error) {
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return os.ReadDir(dir)
+}
+
 // refuseForeignFiles returns an error if the directory of a log cannot be removed as a whole. Other
 // files cannot stay there, because a new log is renamed into its place.
 func refuseForeignFiles(dir string) error {
-	files, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	files, err := readOptionalDir(dir)
 	for _, file := range files {
 		if name := file.Name(); file.IsDir() || !segmentName.MatchString(name) && !scratchName.MatchString(name) {
 			return fmt.Errorf("unexpected file %q in the log directory: move it, or give raftlock its own directory", filepath.Join(dir, name))
@@ -34,10 +40,7 @@ func refuseForeignFiles(dir string) error {
 
 // eraseSnapshots removes all snapshots, and their directory unless it has other files.
 func (s *Store) eraseSnapshots() error {
-	files, err := os.ReadDir(s.snapshotDir())
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
+	files, err := readOptionalDir(s.snapshotDir())
 	for _, file := range files {
 		if snapshotName.MatchString(file.Name()) || partialSnapshotName.MatchString(file.Name()) {
 			err = errors.Join(err, os.Remove(filepath.Join(s.snapshotDir(), file.Name())), syncDir(s.snapshotDir()))

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"syscall"
 	"unicode"
 
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
@@ -65,6 +67,9 @@ func plainly(err error) string {
 
 // causeOf is the text of an error without the layers that it came through.
 func causeOf(err error) string {
+	if sockerr.Is(err, syscall.ECONNREFUSED) {
+		return "connection refused" // also on Windows
+	}
 	cause := err
 	for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
 		cause = next

@@ -57,6 +57,9 @@ func NotAdmitted(err error) bool {
 // stands before it already.
 var dialling = regexp.MustCompile(`connection error: desc = "transport: Error while dialing: (?:dial tcp \S+: )?(?:connect: )?([^"]*)"`)
 
+// refusedOnWindows is the text of a refused connection on Windows, and under Wine.
+var refusedOnWindows = regexp.MustCompile(`connectex: (No connection could be made because the target machine actively refused it|Connection refused)\.`)
+
 // hungUp is what gRPC says when a member closes a connection that does not begin as it
 // expects.
 var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"`)
@@ -76,6 +79,7 @@ var statusPrefix = regexp.MustCompile(`rpc error: code = \S+ desc = `)
 func withoutGRPC(text string) string {
 	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls, or --secret-file if it has a secret; "+clientPort)
 	text = cutOff.ReplaceAllString(text, "the member closed the connection: if it is still running, "+clientPort)
+	text = refusedOnWindows.ReplaceAllString(text, "connection refused")
 	text = dialling.ReplaceAllString(text, "$1")
 	text = unconnected.ReplaceAllStringFunc(text, func(wrapped string) string {
 		why, err := strconv.Unquote(unconnected.FindStringSubmatch(wrapped)[1])

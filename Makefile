@@ -147,7 +147,7 @@ cross: ## build and vet for macOS and Windows (minutes)
 	done
 
 .PHONY: windows
-windows: ## run the Windows build under Wine, which it installs (minutes)
+windows: ## run the demo and go test ./... for Windows under Wine, which it installs (20 minutes)
 	scripts/windows.sh
 
 .PHONY: vuln

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Runs the Windows build under Wine: the demo, serve, the directory's lock, backup, and the
-# tests of the log and the snapshots.
+# Usage: windows.sh [PACKAGE...]
+# Runs the Windows build under Wine: the demo, serve, the directory's lock, backup, and go test.
 set -euo pipefail
+: "${GO:=go}"
 
 scripts/install-tools.sh wine wineserver:wine64 x86_64-w64-mingw32-ld:binutils-mingw-w64-x86-64
 root=$PWD work=$(mktemp -d)
@@ -9,8 +10,7 @@ export WINEPREFIX=$work/wine WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml='
 trap 'wineserver -k || true; wineserver -w; rm -rf "$work"' EXIT # only the server of this prefix
 
 export GOOS=windows GOARCH=amd64 CGO_ENABLED=0
-"${GO:-go}" build -o "$work" ./cmd/raftlock
-"${GO:-go}" test -vet=off -tags wine -ldflags=-checklinkname=0 -c -o "$work" ./internal/adapter/walstore
+"$GO" build -o "$work" ./cmd/raftlock cmd/go
 cd "$work"
 wineboot --init
 
@@ -44,7 +44,18 @@ wineserver -w
 start n1
 start restored
 
-cd "$root/internal/adapter/walstore"
-# Many other tests delete or copy the files of a running store, which Windows forbids.
-tests='^Test(StoreKeepsTheContract|OpenRefusesASecondHold|.*LockThatLingers|GoldenDirectoryOpens|InterruptedInstallation)'
-wine "$work/walstore.test.exe" -test.run "$tests" -test.short -test.timeout 10m </dev/null
+# Under Wine 8, t.TempDir can clean up only in the way that Go has for older file systems.
+cat >wine.go <<'EOF'
+package testing
+
+import "internal/syscall/windows"
+
+func init() { windows.TestDeleteatFallback = true }
+EOF
+goroot=$("$GO" env GOROOT)
+printf '{"Replace": {"%s": "%s"}}' "$goroot/src/testing/wine.go" "$work/wine.go" >overlay.json
+
+# Some tests run go list, so they get a go.exe with this machine's sources.
+windows_go="'WINEPATH=Z:$work' 'GOROOT=Z:$goroot' 'GOMODCACHE=Z:$("$GO" env GOMODCACHE)' GOPATH= GOCACHE="
+cd "$root"
+"$GO" test -vet=off -overlay "$work/overlay.json" -exec "env $windows_go wine" "${@:-./...}"

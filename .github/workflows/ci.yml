@@ -51,3 +51,21 @@ jobs:
             bin/_artifacts
             bin/*.log
             **/testdata/fuzz
+
+  readme:
+    name: the README's commands on ${{ matrix.os }}
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-latest, macos-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26.x"
+      - run: go run ./cmd/raftlock demo
+      - run: go test ./...

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,7 +89,7 @@ func TestCheckMalformed(t *testing.T) {
 			t.Errorf("%q: exit %d: %s%s", text, code, said, errOut)
 		}
 	}
-	if code, _, errOut := checked(t, name+"not"); code != exitMalformed || !strings.Contains(errOut, "no such file") {
+	if code, _, errOut := checked(t, name+"not"); code != exitMalformed || !strings.Contains(errOut, syscall.ENOENT.Error()) {
 		t.Errorf("exit %d: %s", code, errOut)
 	}
 	for _, args := range [][]string{{}, {name, name}} {

@@ -16,7 +16,7 @@ import (
 // What differs from run to run.
 var (
 	hashes    = regexp.MustCompile(`\b[0-9a-f]{16}\.`)
-	directory = regexp.MustCompile(`/\S*/raftlock-demo-[0-9]+/`)
+	directory = regexp.MustCompile(`(\b[A-Z]:\\|/).*raftlock-demo-[0-9]+/`)
 	durations = regexp.MustCompile(`\b[0-9.]+ (ms|s)\b`)
 	members   = regexp.MustCompile(`\bn[123]\b`)
 	tokens    = regexp.MustCompile(`token [0-9]+`)
@@ -72,7 +72,7 @@ func TestDemoWithoutReader(t *testing.T) {
 }
 
 func TestDemoWithoutDirectory(t *testing.T) {
-	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
+	setTempDir(t, filepath.Join(t.TempDir(), "missing"))
 	var out, errOut bytes.Buffer
 	code := run(t.Context(), []string{"demo"}, &out, &errOut)
 	if code != exit.Failed || !strings.HasPrefix(errOut.String(), "raftlock: create a temporary directory: ") {

@@ -96,7 +96,7 @@ func hearSignals() {
 // empty afterwards.
 func command(t *testing.T, ctx context.Context, out *watched, args ...string) (code int, errOut string) {
 	t.Helper()
-	t.Setenv("TMPDIR", t.TempDir())
+	setTempDir(t, t.TempDir())
 	var stderr bytes.Buffer
 	code = run(ctx, args, out, &stderr)
 	left, err := os.ReadDir(os.Getenv("TMPDIR"))
@@ -371,4 +371,10 @@ func TestCommandsWarnOfAMisspelledVariable(t *testing.T) {
 	if code, _ := execute(t.Context(), []string{"version"}, &out, &said); code != 0 || !strings.Contains(said.String(), "did you mean RAFTLOCK_ENDPOINTS?") {
 		t.Errorf("exit code %d: %s", code, &said)
 	}
+}
+
+// setTempDir sets what os.TempDir returns.
+func setTempDir(t *testing.T, dir string) {
+	t.Setenv("TMPDIR", dir)
+	t.Setenv("TMP", dir) // for Windows
 }

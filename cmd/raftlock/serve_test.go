@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // crew is a cluster of processes of raftlock serve.
@@ -96,10 +97,15 @@ func (c *crew) ready(name string) {
 	}
 }
 
-// stop ends a member gracefully.
+// stop ends a member gracefully. Windows has no signal for that, so it is killed there.
 func (c *crew) stop(name string) {
 	c.t.Helper()
 	p := c.runs[name]
+	if testsize.Windows {
+		_ = p.Process.Kill() // end fails if it goes on
+		p.end()
+		return
+	}
 	if err := p.Process.Signal(syscall.SIGTERM); err != nil {
 		c.t.Fatal(err)
 	}
@@ -125,6 +131,7 @@ func (c *crew) dial() client.Client {
 // Members of processes are restarted gracefully, each in its turn, while callers
 // stand in a queue: nobody fails, and nobody loses the place.
 func TestServeRestartsUnderWaiters(t *testing.T) {
+	testsize.NeedsUnix(t, "SIGTERM")
 	t.Parallel()
 	c := newCrew(t, 3)
 	for name := range c.clients {
@@ -223,6 +230,7 @@ func TestServeWithTLS(t *testing.T) {
 }
 
 func TestServeIgnoresHangUp(t *testing.T) {
+	testsize.NeedsUnix(t, "SIGHUP")
 	t.Parallel()
 	c := newCrew(t, 1)
 	c.start("n1")

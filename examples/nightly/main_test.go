@@ -115,6 +115,7 @@ func TestFourInstances(t *testing.T) {
 	s.members += "," + testport.Reserve(t)
 	s.start("n4")
 	s.await(2, 0)
+	testsize.NeedsUnix(t, "SIGTERM")
 	for _, instance := range s.instances {
 		_ = instance.Process.Signal(syscall.SIGTERM) // if it has ended, Wait says how
 	}

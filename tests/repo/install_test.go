@@ -122,3 +122,11 @@ func TestAdaptersRequireNoPlaceholderVersion(t *testing.T) {
 		}
 	}
 }
+
+// Git for Windows converts line endings by default, which would corrupt the fixtures.
+func TestCheckoutKeepsItsLineEndings(t *testing.T) {
+	t.Chdir(moduleRoot)
+	if !slices.Contains(strings.Split(readText(t, ".gitattributes"), "\n"), "* -text") {
+		t.Error(".gitattributes must turn off the conversion for all files")
+	}
+}

@@ -6,9 +6,15 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestOwnHostIsThatOfTheRoute(t *testing.T) {
+	if socket, err := net.ListenPacket("udp", "127.0.0.1:0"); err == nil {
+		defer socket.Close()
+	} else if testsize.Windows {
+		t.Skipf("Wine 8 lacks an option that Go sets on UDP sockets: %v", err)
+	}
 	if host, sure := OwnHost(t.Context(), []string{testport.Reserve(t)}); host != "127.0.0.1" || sure {
 		t.Errorf("%q, %v", host, sure)
 	}

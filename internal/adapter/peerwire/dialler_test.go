@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
@@ -45,7 +46,7 @@ func TestDialRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	client, _ := open(t, "", Config{}, defaultLimits)
-	if err := refused(t, client, addr); !errors.Is(err, syscall.ECONNREFUSED) {
+	if err := refused(t, client, addr); !sockerr.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("%v, want ECONNREFUSED", err)
 	}
 }

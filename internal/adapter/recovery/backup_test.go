@@ -14,6 +14,7 @@ import (
 )
 
 func TestBackupGoesWhereItsPathLeads(t *testing.T) {
+	testsize.NeedsUnix(t, "symbolic links")
 	t.Parallel()
 	s, there, link := newSite(t, "n1"), t.TempDir(), filepath.Join(t.TempDir(), "link")
 	s.must(errors.Join(os.Mkdir(there+"/a", 0o700), os.Mkdir(there+"/b", 0o700), os.Symlink(there+"/a", link)))
@@ -73,6 +74,7 @@ func TestBackupRemovesWhatAKilledOneHasLeft(t *testing.T) {
 
 // As root, a backup to /dev/stdout or /dev/null would replace that for the whole machine.
 func TestBackupReplacesOnlyARegularFile(t *testing.T) {
+	testsize.NeedsUnix(t, "symbolic links")
 	t.Parallel()
 	s, dir := newSite(t, "n1"), t.TempDir()
 	file, link := filepath.Join(dir, "file"), filepath.Join(dir, "link")
@@ -87,6 +89,7 @@ func TestBackupReplacesOnlyARegularFile(t *testing.T) {
 }
 
 func TestBackupReplacesNoFileOfAMember(t *testing.T) {
+	testsize.NeedsUnix(t, "symbolic links")
 	t.Parallel()
 	s, elsewhere := newSite(t, "n1"), t.TempDir()
 	dir, other := s.dir("n1"), filepath.Join(elsewhere, "other")

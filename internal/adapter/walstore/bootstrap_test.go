@@ -155,6 +155,7 @@ func TestBootstrapIsTakenBackOverACrash(t *testing.T) {
 // The lock goes with the directory. A directory that the store made again would have none, and
 // one that is there again may belong to another process.
 func TestFirstStartEndsIfItsDirectoryIsDeleted(t *testing.T) {
+	testsize.NeedsUnix(t, "deleting an open file")
 	for name, write := range map[string]func(*Store) error{
 		"Bootstrap":    func(s *Store) error { return s.Bootstrap(storagetest.ID()) },
 		"Join":         func(s *Store) error { return s.Join(storagetest.Joined()) },
@@ -181,6 +182,7 @@ func TestFirstStartEndsIfItsDirectoryIsDeleted(t *testing.T) {
 // A second cluster takes Started back as it ends. Without that, it would grant locks at its next
 // start. But it must not write over the right directory, which the operator may have put back.
 func TestStartedIsTakenBackWithoutTheLock(t *testing.T) {
+	testsize.NeedsUnix(t, "deleting an open file")
 	for _, putBack := range []bool{false, true} {
 		dir := testsize.MemoryDir(t)
 		s := open(t, dir)

@@ -5,10 +5,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/testutil/storagetest"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // logWriter writes a segment record by record, right or wrong, apart from
@@ -120,18 +123,31 @@ func readDir(tb testing.TB, dir string) map[string]string {
 		if err != nil || entry.IsDir() || entry.Name() == lockName {
 			return err
 		}
-		buf, err := os.ReadFile(path)
 		name, _ := filepath.Rel(dir, path)
+		name = filepath.ToSlash(name)
+		buf, err := fs.ReadFile(liveDir(dir), name)
 		files[name] = string(buf)
 		return err
 	}))
 	return files
 }
 
+// liveDir is the directory of a store that may be open. Windows does not let others open the
+// segment that is allocated ahead. It holds no data, so it appears empty there.
+type liveDir string
+
+func (d liveDir) Open(name string) (fs.File, error) {
+	file, err := os.DirFS(string(d)).Open(name)
+	if err != nil && testsize.Windows && scratchName.MatchString(filepath.Base(name)) {
+		return fstest.MapFS{name: {}}.Open(name)
+	}
+	return file, err
+}
+
 // copyDir copies a data directory.
 func copyDir(tb testing.TB, from, to string) {
 	tb.Helper()
-	must(tb, os.CopyFS(to, os.DirFS(from)))
+	must(tb, os.CopyFS(to, liveDir(from)))
 }
 
 // scanBytes reads one segment that is all of the log.

@@ -92,7 +92,7 @@ func TestLoadUsesTheOlderSnapshotLoudly(t *testing.T) {
 					t.Errorf("entry %d is another", 21+i)
 				}
 			}
-			if text := out.String(); !strings.Contains(text, "level=ERROR") || !strings.Contains(text, snapshotAt(bad, 30)) {
+			if text := out.String(); !strings.Contains(text, "level=ERROR") || !strings.Contains(strings.ReplaceAll(text, `\\`, `\`), snapshotAt(bad, 30)) {
 				t.Errorf("logged %q", text)
 			}
 			// The next one takes the place of the damaged one, at the same index or later.

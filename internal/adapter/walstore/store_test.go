@@ -127,6 +127,7 @@ func loseLocks(t *testing.T, s *Store) {
 // Somebody takes LOCK for stale, deletes it and starts the member again. The second store must
 // not clean up: the first one would fail at its next segment, or lose the write that it is making.
 func TestSecondStoreChangesNothingWithoutTheLock(t *testing.T) {
+	testsize.NeedsUnix(t, "deleting an open file")
 	dir := testsize.MemoryDir(t)
 	synctest.Test(t, func(t *testing.T) {
 		first, id := open(t, dir), storagetest.ID()
@@ -146,6 +147,7 @@ func TestSecondStoreChangesNothingWithoutTheLock(t *testing.T) {
 
 // While the second store waits for a segment, the first one moves on and removes that segment.
 func TestSecondStoreFindsTheLockOfANewerSegment(t *testing.T) {
+	testsize.NeedsUnix(t, "deleting an open file")
 	dir := testsize.MemoryDir(t)
 	synctest.Test(t, func(t *testing.T) {
 		first, id := open(t, dir), storagetest.ID()

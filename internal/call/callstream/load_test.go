@@ -10,11 +10,13 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // All clients of a Unix socket have the same address.
 func TestClientsOfAUnixSocketHaveTheirOwnShares(t *testing.T) {
+	testsize.NeedsUnix(t, "Unix sockets")
 	t.Chdir(t.TempDir()) // the path of a socket must be short
 	listener, err := net.Listen("unix", "socket")
 	if err != nil {

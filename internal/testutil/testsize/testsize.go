@@ -93,7 +93,7 @@ func CollectLess() {
 // scarce. A long run uses the real disk, and so does a system without /dev/shm.
 func MemoryDir(tb testing.TB) string {
 	tb.Helper()
-	if Long() {
+	if Long() || Windows {
 		return tb.TempDir()
 	}
 	dir, err := os.MkdirTemp("/dev/shm", "raftlock-test-")

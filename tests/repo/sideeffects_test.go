@@ -80,7 +80,7 @@ func TestNoVariables(t *testing.T) {
 	for _, dir := range goDirs(t) {
 		s := parse(t, dir, isProduct)
 		known := func(name string) bool {
-			return knownVariables[filepath.ToSlash(filepath.Join(dir, name))] != "" || knownVariables[dir+"."+name] != ""
+			return knownVariables[filepath.ToSlash(filepath.Join(dir, name))] != "" || knownVariables[filepath.ToSlash(dir)+"."+name] != ""
 		}
 		for _, file := range s.files {
 			for _, decl := range file.Decls {

@@ -16,8 +16,10 @@ import "context"
 //   - [ErrRateLimit] if the cluster has reached a limit. Retry later.
 //   - [ErrTimeout] or [ErrClientClosed].
 //
-// To wrap a client, embed it in your type, and do not reassign that field while the wrapper is in
-// use. A wrapper must not change the RequestID of an Acquire, or drop its context's values.
+// To wrap a client, embed it in your type. If you replace it while the wrapper is in use, keep the
+// mutex for that in the same struct.
+//
+// A wrapper must not change the RequestID of an Acquire, or drop its context's values.
 // Otherwise cancelling a retry or duplicate can release a grant that is in use, and the lock gets
 // two holders. All duplicates of a call share one grant, so do not release or cancel the grant of
 // the slower one.

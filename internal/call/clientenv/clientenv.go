@@ -3,8 +3,8 @@
 //
 // A wrapper such as struct{ client.Client } hides those methods. So each lookup follows the embedded
 // clients from the outside in, and the first one that has an answer counts. A wrapper that does not
-// embed its client ends that search. Behind it, the client that a call has reached still gives the
-// logger and the counter.
+// embed its client, or that has a mutex, ends that search. Behind it, the client that a call has
+// reached still gives the logger and the counter.
 //
 // The module schedule/gocronlock uses Log, and may be built with a newer raftlock. Keep that API.
 package clientenv
@@ -14,6 +14,7 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
+	"sync"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/logname"
@@ -79,7 +80,7 @@ func search[T any](client any, accept func(T) bool) bool {
 // through embedded structs without copying them, because their methods are promoted anyway.
 func embeddedClient(wrapper reflect.Value, depth int) any {
 	wrapper = reflect.Indirect(wrapper)
-	if wrapper.Kind() != reflect.Struct || depth == 0 {
+	if wrapper.Kind() != reflect.Struct || depth == 0 || hasMutex(wrapper.Type()) {
 		return nil
 	}
 	for i := range wrapper.NumField() {
@@ -95,6 +96,17 @@ func embeddedClient(wrapper reflect.Value, depth int) any {
 		}
 	}
 	return nil
+}
+
+// hasMutex reports whether a wrapper may be replacing its client under a lock, for example to redial.
+func hasMutex(wrapper reflect.Type) bool {
+	locker := reflect.TypeFor[sync.Locker]()
+	for i := range wrapper.NumField() {
+		if t := wrapper.Field(i).Type; t.Implements(locker) || t.Kind() == reflect.Struct && reflect.PointerTo(t).Implements(locker) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayHoldClient keeps the search from reading unrelated fields, which their owner may be changing.

@@ -28,8 +28,7 @@ func (b *base) CountLostLock()       { b.losses++ }
 
 type plain struct{ Client }
 
-type guarded struct {
-	sync.Mutex
+type nested struct {
 	io.Writer
 	*plain
 }
@@ -43,7 +42,7 @@ func (r renamed) InstanceName() string { return r.name }
 
 func TestLookupsFollowEmbeddedClients(t *testing.T) {
 	b := &base{clock: clock.NewWarp().Clock(), logger: slog.Default()}
-	for i, c := range []Client{b, plain{b}, &plain{plain{b}}, &guarded{Writer: io.Discard, plain: &plain{b}}, renamed{b, ""}} {
+	for i, c := range []Client{b, plain{b}, &plain{plain{b}}, &nested{Writer: io.Discard, plain: &plain{b}}, renamed{b, ""}} {
 		CountLostLock(c, b)
 		if Clock(c) != b.clock || Instance(c) != "web-1" || !Logger(c, nil).Enabled(t.Context(), slog.LevelWarn) || b.losses != i+1 {
 			t.Errorf("%T hides its client", c)
@@ -54,10 +53,31 @@ func TestLookupsFollowEmbeddedClients(t *testing.T) {
 	}
 }
 
+func TestClientUnderAMutexIsNotRead(t *testing.T) {
+	b := &base{logger: slog.Default()}
+	redialing := &struct {
+		mu sync.RWMutex
+		Client
+	}{Client: b}
+	var swap sync.WaitGroup
+	defer swap.Wait()
+	swap.Go(func() {
+		redialing.mu.Lock()
+		defer redialing.mu.Unlock()
+		redialing.Client = plain{b}
+	})
+	if Instance(redialing) != "" {
+		t.Error("the field was read without its mutex")
+	}
+	if CountLostLock(redialing, b); b.losses != 1 || !Logger(redialing, b).Enabled(t.Context(), slog.LevelWarn) {
+		t.Error("the wrapper hides the counter or the logger")
+	}
+}
+
 func TestLookupsEndWithoutAClient(t *testing.T) {
 	cycle := new(plain)
 	cycle.Client = cycle
-	for _, c := range []any{nil, 7, plain{}, (*plain)(nil), &guarded{}, cycle} {
+	for _, c := range []any{nil, 7, plain{}, (*plain)(nil), &nested{}, cycle} {
 		if Clock(c) != (clock.Clock{}) || Instance(c) != "" || Logger(c, nil).Enabled(t.Context(), slog.LevelError) {
 			t.Errorf("%T has an environment", c)
 		}

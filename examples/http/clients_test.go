@@ -112,6 +112,13 @@ async def main():
         sys.exit("the exception was swallowed")
     await asyncio.gather(*(increment() for _ in range(40)))
 
+for deferred in (asyncio.sleep, lambda: (yield)):
+    try:
+        locks.lock("decorated")(deferred)
+    except TypeError:
+        continue
+    raise AssertionError("a body that runs after the release was accepted")
+
 @locks.lock("decorated")
 def report():
     print("counted", count)

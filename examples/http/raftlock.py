@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import json
 import logging
 import socket
@@ -73,6 +74,12 @@ class Lock:
 
     def __call__(self, function: _T) -> _T:
         """Decorate a synchronous function, so that each call holds the lock."""
+        if (
+            inspect.iscoroutinefunction(function)
+            or inspect.isgeneratorfunction(function)
+            or inspect.isasyncgenfunction(function)
+        ):
+            raise TypeError("this function's body would run unlocked: lock inside it")
         return cast("Callable[[_T], _T]", self._hold)(function)
 
     def __enter__(self) -> Held:

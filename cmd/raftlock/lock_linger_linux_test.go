@@ -67,6 +67,32 @@ func TestLingerEndsAtASignal(t *testing.T) {
 	}
 }
 
+func TestLingerWarnsAfterAHandledSignal(t *testing.T) {
+	t.Parallel()
+	p := newFleet(t, 1, nil).raftlock("lock", "a", "--", "sh", "-c",
+		`trap 'sleep 600 & exit 0' HUP; : >ready; while :; do sleep 0.02; done`)
+	p.Dir = t.TempDir()
+	p.start()
+	eventually(t, "the script has its handler", func() bool { return exists(filepath.Join(p.Dir, "ready")) })
+	send(t, p.Process.Pid, unix.SIGHUP)
+	p.end()
+	wantInOutput(t, p.err.String(), "warning: terminated")
+}
+
+func TestLingerDoesNotFailARunByMaxHold(t *testing.T) {
+	t.Parallel()
+	p := newFleet(t, 1, nil).raftlock("cron", "a", "@every 1s", "--max-hold=20s", "--kill-after=19s", "--ttl=5m", "--linger=1h", "--drain=1h",
+		"--", "sh", "-c", "sleep 600 & : >ran")
+	p.Dir = t.TempDir()
+	p.start()
+	eventually(t, "the job runs", func() bool { return exists(filepath.Join(p.Dir, "ran")) })
+	send(t, p.Process.Pid, unix.SIGTERM)
+	if code := p.end(); code != 0 || strings.Count(p.err.String(), "raftlock: ") != strings.Count(p.err.String(), "warning: terminated") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+	wantInOutput(t, p.err.String(), "warning: terminated")
+}
+
 func TestLingerEndsWithTheLock(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)

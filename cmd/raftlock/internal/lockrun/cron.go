@@ -100,6 +100,9 @@ func (c *Cron) runSchedule(s *invocation, opts ...schedule.Option) error {
 func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
 	defer signal.Stop(s.signals)
+	if c.maxHold > 0 { // lingering must not fail a run that has exited in time
+		s.lingerUntil = supervise.Now().Add(max(0, c.maxHold-c.grace-c.guard()))
+	}
 	result, err := c.supervise(s, run)
 	switch {
 	case err != nil:

@@ -163,6 +163,8 @@ type invocation struct {
 	undo    func()         // releases what the wait has won, if no command runs; nil unless it has won
 	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
 	gaveUp  time.Time      // when a signal has ended the wait; zero if none has
+
+	lingerUntil supervise.Instant // see supervise.Spec
 }
 
 // holding is a lock that is held: a *client.Held, or the lock of a job.
@@ -263,7 +265,9 @@ func (l *Lock) supervise(s *invocation, held holding) (supervise.Result, error) 
 	signal.Notify(resizes, ofWindow()...)
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
-	result, err := supervise.Run(l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes))
+	spec := l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes)
+	spec.LingerUntil = s.lingerUntil
+	result, err := supervise.Run(spec)
 	if result.CutShort != "" {
 		briefly(func() {
 			l.say("warning: terminated processes that the command left running: %s; wait for them in the script, or raise --linger (now %v)", result.CutShort, l.linger)

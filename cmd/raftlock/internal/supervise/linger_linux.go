@@ -12,18 +12,21 @@ func (s *supervisor) lingering() bool { return s.lingerEnd != 0 && !s.stopping }
 // linger handles the processes that outlive the command. After a normal exit they get Spec.Linger.
 // After a signal they are terminated at once.
 func (s *supervisor) linger() {
-	if s.signalled || s.child.killedBy != 0 {
+	if s.child.killedBy != 0 {
 		s.begin(ByItself)
 		return
 	}
-	if s.lingerEnd == 0 {
+	if s.lingerEnd == 0 && !s.signalled {
 		s.lingerEnd = Now().Add(s.Linger)
+		if s.LingerUntil != 0 {
+			s.lingerEnd = min(s.lingerEnd, s.LingerUntil)
+		}
 		// Background jobs ignore a ^C, so it must reach this process. One that needs the terminal asks for it.
 		if s.Linger > 0 && s.tty.foreground() == s.child.pid && s.tty.give(s.tty.own) == nil {
 			s.handed = false
 		}
 	}
-	if Now() >= s.lingerEnd {
+	if s.signalled || Now() >= s.lingerEnd {
 		s.cutShort = s.describeLeft()
 		s.begin(ByItself)
 	}

@@ -322,6 +322,9 @@ func (s *supervisor) begin(reason Reason) {
 	if s.reason != ByItself {
 		return
 	}
+	if s.lingering() {
+		s.cutShort = s.describeLeft()
+	}
 	s.stop(reason)
 	if reason == LockLost { // this process may be stopped before its SIGKILL
 		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
@@ -459,6 +462,7 @@ func (s *supervisor) signal(sig os.Signal) {
 	switch {
 	case !ok:
 	case number == unix.SIGTSTP && s.lingering(): // no event would tell of the stop, so nobody would continue them
+	case number == unix.SIGTERM && s.lingering(): // the next look sends it
 	case number == unix.SIGTSTP:
 		s.asked = true
 		s.pass(number)

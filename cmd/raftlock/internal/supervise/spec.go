@@ -55,6 +55,8 @@ type Spec struct {
 	// Linger is how long the processes that the command leaves running may take
 	// to finish, if it exits normally. They are supervised like the command.
 	Linger time.Duration
+	// LingerUntil, unless it is zero, ends that time sooner.
+	LingerUntil Instant
 
 	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
 	// the supervisor's own work needs.
@@ -112,7 +114,7 @@ type Result struct {
 	// Interrupted says that a SIGINT has come before its start or after its end. It could not catch that.
 	Interrupted bool
 	// CutShort names the processes that the command left running at a normal exit, and that
-	// were terminated because Spec.Linger expired or a signal came. It is empty if there were none.
+	// were terminated before they finished. It is empty if there were none.
 	CutShort string
 }
 

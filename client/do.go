@@ -58,6 +58,9 @@ func DoWithLock(
 	if err != nil {
 		return err
 	}
+	if h, ok := handle.(*lockHandle); ok {
+		h.withinTTL = true
+	}
 	defer closeAfterWork(ctx, client, handle)
 	if err := handle.Acquire(ctx, ttl, false); err != nil {
 		return err

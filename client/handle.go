@@ -106,6 +106,7 @@ var errShut = fmt.Errorf("%w: the handle was closed: %w", ErrClientClosed, errRe
 type lockHandle struct {
 	client           RaftLockClient
 	lockID, clientID string
+	withinTTL        bool // DoWithLock has it. Other users may let a lock expire on purpose
 	underWork        bool // RunWithLock releases the lock itself, when its work has returned
 
 	turn chan struct{}   // one slot: who puts a token in may acquire, and owns won
@@ -227,7 +228,7 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 		h.won = cmp.Or(k.won, h.won)
 		if err == nil {
 			l.eager, l.ofMock = !h.underWork, l.host == nil
-			l.manual.Store(!h.underWork)
+			l.manual.Store(h.withinTTL)
 		}
 		if !wait || !missedGrant(err) || ctx.Err() != nil {
 			return l, err

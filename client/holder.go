@@ -52,7 +52,7 @@ type holder struct {
 	caller  context.Context                 // of the Acquire; only its values count, which may be credentials
 	renewer atomic.Pointer[context.Context] // likewise for the last renewal; nil unless eager
 
-	manual   atomic.Bool  // a handle's user has it, and decides whether to renew
+	manual   atomic.Bool  // DoWithLock has it, and does not renew
 	renewing atomic.Int32 // calls of that handle's Renew
 
 	spare  atomic.Pointer[repeatedRelease]

@@ -255,7 +255,7 @@ func TestBadArgumentsAreRefused(t *testing.T) {
 		}{
 			{"name", "", nil, nil}, {"no * or ?", "a*", nil, nil}, {":group", "a:group", nil, nil}, {"at most", strings.Repeat("a", 240), nil, nil},
 			{"an item", "g", []string{""}, nil}, {"an item", "g", []string{"a\n"}, nil},
-			{"more than 243 bytes", "g", []string{strings.Repeat("a", 244)}, nil}, {"more than 10000", "g", numbered("", MaxItems+1), nil},
+			{"more than 243 bytes", "g", []string{strings.Repeat("a", 244)}, nil}, {"the limit of 10000", "g", numbered("", MaxItems+1), nil},
 			{"WithID", "g", nil, WithID("")}, {"reserved", "g", nil, WithMetadata(map[string]string{"raftlock_list": ""})},
 			{"25 entries", "g", nil, WithMetadata(tooMuch)}, {"metadata", "g", nil, WithMetadata(map[string]string{"a": strings.Repeat("a", 257)})},
 			{"WithPlacement", "g", nil, WithPlacement(nil)}, {"negative", "g", nil, WithSticky(-1)}, {"needs WithSticky", "g", nil, WithCapacity(1)},

@@ -3,6 +3,8 @@ package join
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -225,4 +227,28 @@ func TestHoldOfALeaderThatIsCutOffEndsBeforeTheNextGrant(t *testing.T) {
 		}
 		clustertest.Granted(t, next, requestTimeout)
 	})
+}
+
+// An HTTP client turns to an instance that has made no call yet just when another is silent.
+func TestFirstCallAvoidsAFrozenFollower(t *testing.T) {
+	for frozen := range 2 {
+		deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
+			first := byRole(d)[leader] // it is the first voter, and hands over
+			d.Pause(first)
+			time.Sleep(2 * time.Second)
+			d.Resume(first)
+			time.Sleep(5 * time.Second)
+			current := byRole(d)[leader]
+			followers := slices.DeleteFunc(d.Instances(), func(i *testcluster.Instance) bool { return i == current })
+			d.Pause(followers[frozen])
+			defer mendAll(d)
+			for n, i := range []*testcluster.Instance{current, followers[1-frozen]} {
+				begun := time.Now()
+				clustertest.Hold(t, i.Client(), fmt.Sprint(n), "me")
+				if took := time.Since(begun); took > catchUp {
+					t.Errorf("the first call of instance %d took %v", n, took)
+				}
+			}
+		})
+	}
 }

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"slices"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/tunnel"
@@ -49,10 +50,15 @@ func (in *Instance) dialTunnel(ctx context.Context, addr string) (raftlock.PeerS
 	return s, nil
 }
 
-// tunnelEnds are the voters. Without any, this instance tells the host's client why.
+// tunnelEnds are the voters. The leader comes first, because the client learns who leads only from
+// an answer. Without any voters, this instance tells the host's client why.
 func (k *knowledge) tunnelEnds() (addrs []string) {
 	for _, s := range k.view.Seats {
-		if s.Voter && s.Address != "" {
+		switch {
+		case !s.Voter || s.Address == "":
+		case s.Address == k.view.Leader:
+			addrs = slices.Insert(addrs, 0, s.Address)
+		default:
 			addrs = append(addrs, s.Address)
 		}
 	}

@@ -36,6 +36,7 @@ func TestInitFoundsOnceAndOnlyWithTheSecret(t *testing.T) {
 	wantRun(t, 69, "needs the secret", "init", at, "--pause=0s", "--timeout=2m", "--server-name", secret.InstanceName,
 		"--cert", base+".pem", "--key", base+".key", "--ca", base+".ca.pem")
 	wantRun(t, 1, "raftlock init", "status", at, with)
+	wantRun(t, 69, "the cluster is not serving", "member", "list", "--endpoints", m.PeerAddr(), with)
 	wantRun(t, 0, "Cluster bootstrapped", "init", at, with, "--pause=0s", "--timeout=2m", "--token-above=4000000000000000")
 	wantRun(t, 1, "already bootstrapped", "init", at, with, "--pause=0s")
 	got, err := m.Client().Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "c"})

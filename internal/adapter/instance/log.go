@@ -38,7 +38,11 @@ func (in *Instance) logChanges() {
 		l.waitsSince, l.warnedAt, l.knewCluster = time.Now(), time.Time{}, k.KnowsCluster
 	case waited >= grace && time.Since(l.warnedAt) >= warnInterval:
 		l.warnedAt = time.Now()
-		in.log.Warn("waiting for a cluster", "reason", why)
+		if k.KnowsCluster && !in.hasLeader(&k) {
+			in.log.Warn("no leader is reachable: the cluster may have lost its quorum", "reason", why)
+		} else {
+			in.log.Warn("waiting for a cluster", "reason", why)
+		}
 	case waited >= in.reportTimeout() && !k.KnowsCluster && !l.askedForInit:
 		l.askedForInit = true
 		in.log.Info("waiting for a cluster", "reason", why)

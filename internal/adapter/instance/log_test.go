@@ -98,7 +98,7 @@ func TestLastingOutageWarns(t *testing.T) {
 		<-s.start("d", book.attach).Ready()
 		s.check(errors.Join(voters[0].Close(), voters[1].Close()))
 		time.Sleep(outageGrace + warnInterval/2)
-		if log := book.take(); strings.Count(log, `WARN msg="waiting for a cluster"`) != 1 {
+		if log := book.take(); strings.Count(log, `WARN msg="no leader is reachable: the cluster may have lost its quorum"`) != 1 {
 			t.Errorf("want one warning:\n%s", log)
 		}
 	})

@@ -38,3 +38,16 @@ func TestExplainNamesThePause(t *testing.T) {
 		}
 	})
 }
+
+func TestExplainBeforeInitDoesNotBlameTheEndpoints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
+		d.Start("")
+		_, err := d.Dial().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "c"})
+		e, ok := errors.AsType[*exit.Error](Explain(err))
+		if !ok || e.Code != exit.NoCluster || !strings.HasPrefix(e.Error(), "the cluster is not serving: ") ||
+			!strings.Contains(e.Error(), "raftlock init") || strings.Contains(e.Error(), "--endpoints") {
+			t.Errorf("it says %v", Explain(err))
+		}
+	})
+}

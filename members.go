@@ -24,7 +24,7 @@ type Member struct {
 	NodeID uint64
 	// PeerAddress is the address at which the queried node reaches this member. It comes from the
 	// node's configuration, or else from AddMember. An AddMember call after the node became ready
-	// overrides the configuration. A node can miss such a call while it is starting or
+	// overrides the configuration. A node can miss an AddMember call while it is starting or
 	// disconnected; in that case, restart it with the correct address.
 	PeerAddress string
 	// ClientAddress is the address at which the member serves remote clients, as far as the queried

@@ -172,7 +172,7 @@ func (l *tableLoader) lock(b []byte) error {
 	case r.id == "" || r.id <= l.lastLock && !further:
 		f.Malformed("locks out of order")
 	case !r.held() && (r.request != "" || r.terms != nil || r.flags != 0):
-		f.Malformed("a free lock with a holder")
+		f.Malformed("a free lock has a holder")
 	case !r.terms.possible(r.request) || r.shared() && r.version < 1 || further && !l.mayFollow(&r):
 		f.Malformed("invalid share")
 	}

@@ -37,8 +37,8 @@ type RaftLockClient interface {
 	// If the same ClientID and RequestID already hold the lock, Acquire returns the existing grant,
 	// with the same Version. Without a RequestID, that may extend the grant, but never shortens it.
 	// So callers that pass the same ClientID and no RequestID share the lock and its fencing token.
-	// They also share one queue entry, with one TTL and timeout. If such a call is cancelled, it
-	// can stay queued for 10 s after a leader change.
+	// They also share one queue entry, with one TTL and timeout. If a call without a RequestID is
+	// cancelled, it can stay queued for 10 s after a leader change.
 	//
 	// Acquire can also fail with ErrWaitQueueFull, ErrInvalidTTL, ErrTimeout if req.WaitTimeout
 	// passed without a grant, or ErrNotWaiting. ErrNotWaiting means that the wait was cancelled, or
@@ -110,16 +110,16 @@ type AdminClient interface {
 type AdvancedClient interface {
 	// EnqueueWaiter adds req.ClientID to a lock's queue, without a RequestID, and returns its queue
 	// position immediately. If the lock is free, it is granted at once, and the result has Enqueued
-	// set and Position 0. A later grant has the cluster's default TTL. To obtain the grant, call
-	// Acquire with the same ClientID and no RequestID. Calling EnqueueWaiter again updates the
-	// timeout and priority.
+	// set and Position 0. Otherwise it is granted when the caller's turn comes. Either way, it has
+	// the cluster's default TTL. To obtain the fencing token, call Acquire with the same ClientID
+	// and no RequestID. Calling EnqueueWaiter again updates the timeout and priority.
 	//
-	// If such an Acquire is already waiting, both calls share one queue entry. The entry keeps the
-	// TTL of the Acquire, and takes the new timeout and priority, so the Acquire can time out
-	// early.
+	// If an Acquire with the same ClientID and no RequestID is already waiting, both calls share
+	// one queue entry. The entry keeps the TTL of the Acquire, and takes the new timeout and
+	// priority, so the Acquire can time out early.
 	//
-	// With a remote client, an abandoned attempt can arrive after the call has succeeded. It can
-	// queue the caller again, even after CancelWait.
+	// A remote client retries a request that gets no response. The original request can still reach
+	// the cluster after the retry succeeded, and queue the caller again, even after CancelWait.
 	//
 	// It returns ErrLockHeld if the caller already holds the lock, and ErrWaitQueueFull if the
 	// queue is full.

@@ -39,14 +39,14 @@ type LockHandle interface {
 	// RaftLockClient.Release.
 	Release(ctx context.Context) error
 
-	// Renew extends the grant to newTTL from now, and never shortens it. It returns no later than
-	// the expiry of the current lease. If the outcome is unknown, the handle holds the lock until
-	// the last confirmed expiry. After that the lock is lost for good, and is released if the
-	// renewal succeeds late.
+	// Renew extends the lock's lease to newTTL from now, and never shortens it. It blocks at most
+	// until the current lease expires. If the outcome is unknown, the current lease still applies.
+	// Once it expires, the lock is permanently lost: if the renewal succeeds after that, the handle
+	// releases the lock.
 	//
 	// If the handle does not hold the lock, the error wraps ErrNotLockOwner, and also ErrLockLost
-	// if the lock was lost. Renew can also return the errors of RaftLockClient.Renew. If the
-	// cluster no longer has the grant, or the client is closed, the lock is lost.
+	// if the lock was lost. Renew can also return the errors of RaftLockClient.Renew. The lock is
+	// lost if the cluster reports that the handle no longer holds it, or if the client is closed.
 	Renew(ctx context.Context, newTTL time.Duration) error
 
 	// IsHeld reports whether the lock is currently held. It checks the local clock, and neither

@@ -27,8 +27,8 @@ type Lock struct {
 	// ExpiresAt has no margin for clock drift. At 500 ppm, a grant of one hour can expire 1.8 s
 	// sooner. Stop 1 % early, as Hold does.
 	//
-	// If the cluster stops responding right after a grant, ExpiresAt can be in the past. Do not use
-	// such a grant. Release it, or it may block others for its TTL.
+	// If the cluster stops responding right after a grant, ExpiresAt can be in the past. In that
+	// case, do not use the lock. Release it, or it may block others for its TTL.
 	ExpiresAt time.Time
 
 	// Metadata holds the key-value pairs that were passed to Acquire.
@@ -150,9 +150,9 @@ type LockFilter struct {
 	MetadataFilter map[string]string
 
 	// Wanted lists up to 4 000 fencing tokens. It selects locks that are held with one of them and
-	// have a waiter. With GetLocksRequest.Wait, the call blocks until there is such a lock. Older
-	// members ignore both; see GetLocksResult.ByTokens. Most programs should use Held.Wanted
-	// instead.
+	// have a waiter. With GetLocksRequest.Wait, the call blocks until a lock matches. Members that
+	// run an older version ignore both fields; see GetLocksResult.ByTokens. Most programs should
+	// use Held.Wanted instead.
 	Wanted []int64
 }
 

@@ -58,11 +58,11 @@ func WithClock(clock clockwork.Clock) AutoRenewerOption {
 // interval leaves less time for retries, so one stalled member can cause the loss of the lock.
 //
 // Regardless of the interval, the renewer waits at most two thirds of the grant's remaining time.
-// It waits only one third if much less than ttl remains, or if the interval would leave less than
-// 50 ms for the response.
+// It waits only one third if less than about 90 % of ttl remains, or if the interval would leave
+// less than 50 ms for the response.
 //
-// The renewer cannot detect when a wrapped or custom handle gets a new grant. With such a handle,
-// call Start after Acquire, or acquire the lock for at least ttl.
+// The renewer cannot detect when a wrapped or custom handle gets a new grant. If you use one, call
+// Start after Acquire, or acquire the lock for at least ttl.
 //
 // It returns [ErrInvalidTTL] if ttl is not positive, and [ErrInvalidArgument] for other invalid
 // arguments.

@@ -154,8 +154,9 @@ type GetLocksRequest struct {
 	// Wait is how long to block if there is no change yet, up to one hour. Zero returns
 	// immediately. It is ignored unless After or LockFilter.Wanted is set.
 	//
-	// Older members reject a wait of more than a minute. If the member is registered on its host
-	// program's own gRPC server, such a wait returns after 3 s.
+	// A Wait of up to a minute works with every member. A longer one is rejected by members that
+	// run an older version of raftlock, and is shortened to 3 s by a member that is registered on
+	// its host program's own gRPC server.
 	Wait time.Duration
 
 	// Uncounted lets the member stop searching at the end of the page. TotalMatching may then be 0.

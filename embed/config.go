@@ -32,7 +32,7 @@ import (
 // [Settings]: https://github.com/raftlock/raftlock/blob/main/docs/reference/settings.md
 type Config struct {
 	// --- Every instance ---
-	//
+
 	// DataDir is this instance's data directory. It is required, must not be shared, and is created
 	// if it does not exist. With Join, it may be ephemeral storage; see Ephemeral. In the other
 	// modes it must be persistent; see [raftlock.ErrDiskLost] and Readmit. A relative path is
@@ -54,7 +54,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	// --- The mode: set one of these ---
-	//
+
 	// Join lets the cluster choose its voters among any number of instances. It is a DNS name that
 	// lists all instances, or their addresses, each as host:port. An entry may be a comma-separated
 	// list. Addresses other than loopback require Secret or PeerTLS.
@@ -81,7 +81,7 @@ type Config struct {
 	InitialCluster map[string]string
 
 	// --- With Join ---
-	//
+
 	// Ephemeral declares that DataDir is deleted with this instance, like a pod's emptyDir. When an
 	// ephemeral voter is closed, it waits for a replacement. If there is none after 4 s, or after
 	// half of LeaveTimeout if that is set, it leaves the cluster anyway, unless it is the last
@@ -111,7 +111,7 @@ type Config struct {
 	InitPause time.Duration
 
 	// --- With InitialCluster ---
-	//
+
 	// Readmit lets a member that has lost its data directory rejoin automatically, with a new ID,
 	// if the cluster has a quorum. Set it on all members. Without peer TLS, anyone who takes over a
 	// stopped member's address can join as that member. The leader readmits one member at a time,
@@ -119,7 +119,7 @@ type Config struct {
 	Readmit bool
 
 	// --- TLS from a secret ---
-	//
+
 	// Secret is the cluster secret, from which the instances derive their certificates, so that
 	// they need no certificate files. Create it with `raftlock secret`. The peer and client ports
 	// then require TLS 1.3 and a certificate. Authorize does not apply to callers that have the
@@ -132,7 +132,7 @@ type Config struct {
 	CertificateHosts []string
 
 	// --- TLS from your own certificates, or none ---
-	//
+
 	// PeerTLS is the TLS configuration for incoming and outgoing connections between members. Set
 	// ClientAuth to RequireAndVerifyClientCert, because anyone who can connect to the peer port can
 	// take any lock. Without TLS, only loopback addresses are allowed, unless Insecure is set.
@@ -157,7 +157,7 @@ type Config struct {
 	Insecure bool
 
 	// --- Addresses ---
-	//
+
 	// ListenPeer is the host:port on which to listen for peers. Port 0 picks a free port; see
 	// [Member.PeerAddr]. With Join, the default is the port of AdvertisePeer, or else that of Join.
 	// Otherwise it is this member's address in InitialCluster, or a free loopback port if
@@ -184,7 +184,7 @@ type Config struct {
 	AdvertiseClient string
 
 	// --- Permissions ---
-	//
+
 	// Authorize identifies each remote caller and returns its permissions; see package access. It
 	// also applies to [Member.RegisterService]. If it is nil, anyone who can connect has all
 	// permissions. Use the same function on all members. In-process calls through [Member.Client]
@@ -204,7 +204,7 @@ type Config struct {
 	PageRelease bool
 
 	// --- Memory and limits ---
-	//
+
 	// Memory is the member's approximate memory budget in bytes, at least 64 MiB. It lowers the
 	// defaults of Limits and Snapshots, and the memory available to client connections. Use the
 	// same value on all members. Also set GOMEMLIMIT for the process, or uncollected garbage can
@@ -218,7 +218,7 @@ type Config struct {
 	Snapshots raftlock.Snapshots
 
 	// --- Timing ---
-	//
+
 	// TickInterval is the length of a raft tick, the unit of heartbeat and election timeouts. It
 	// must be between 1 ms and 1 min. The default is 50 ms.
 	TickInterval time.Duration
@@ -231,7 +231,7 @@ type Config struct {
 	RequestTimeout time.Duration
 
 	// --- gRPC ---
-	//
+
 	// ServerOptions are additional options for the gRPC server that serves clients, such as
 	// authentication interceptors, limits or stats handlers. They are applied after the member's
 	// own options, and can override them. Some options weaken the limit on the memory that clients

@@ -32,7 +32,7 @@
 //	}
 //
 // [client.Do] takes locks, and [github.com/raftlock/raftlock/schedule.Run] runs jobs.
-// [First steps] takes such a service from a laptop to Kubernetes.
+// [First steps] takes a service from a laptop to Kubernetes.
 //
 // # Modes
 //

@@ -177,7 +177,7 @@ func (c call) explainTimeout(ctx context.Context, err error) error {
 	if errors.Is(stale, ErrStale) {
 		return fmt.Errorf("%w: %w", stale, err)
 	}
-	return fmt.Errorf("fence: the transaction for %q has ended, probably after being idle for %v (see WithIdleTimeout): %w", c.name, c.idle, err)
+	return fmt.Errorf("fence: the transaction for %q was closed, probably after being idle for %v (see WithIdleTimeout): %w", c.name, c.idle, err)
 }
 
 // check reports whether row has c.token. A higher one is ErrStale.

@@ -1,8 +1,8 @@
 // Package fence checks fencing tokens at the resource that a lock protects.
 //
 // A holder can lose its lock without knowing it, because its process was frozen or its write was
-// delayed in the network. Only the resource can stop such a holder. It stores the highest token
-// (Lock.Version) that it has seen, and rejects lower ones.
+// delayed in the network. Only the resource can stop that holder's writes. It stores the highest
+// token (Lock.Version) that it has seen, and rejects lower ones.
 //
 // A [DB] does that for any transaction in PostgreSQL, MySQL, MariaDB or SQLite:
 //
@@ -65,7 +65,7 @@
 //   - A file: the example named file. The token is stored in the file, which is
 //     replaced atomically under a file lock.
 //   - An object store with conditional puts (If-Match): the example named
-//     objectStore. The SDK must not repeat such a put by itself, or the change must
+//     objectStore. The SDK must not retry a conditional put, or the change must
 //     be idempotent.
 //
 // [docs/guides/tokens.md] explains what tokens can and cannot do.

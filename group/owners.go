@@ -94,7 +94,7 @@ func (o *Owners) follow(ctx context.Context, locks client.RaftLockClient) {
 		}
 	}
 	o.update(func() {
-		o.ended, o.stale = true, fmt.Errorf("%w: its watch has ended: %w", ErrStale, cmp.Or(ctx.Err(), last))
+		o.ended, o.stale = true, fmt.Errorf("%w: the watch of the group stopped: %w", ErrStale, cmp.Or(ctx.Err(), last))
 	})
 }
 

@@ -4,7 +4,7 @@ import "time"
 
 // Member holds the metrics of one member.
 type Member struct {
-	// Client is true for a non-member of a cluster with fixed members. Such an instance collects no
+	// Client is true for a non-member of a cluster with fixed members. A non-member collects no
 	// metrics.
 	Client bool
 	// Version is the version of raftlock in this program.

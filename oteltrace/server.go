@@ -26,8 +26,9 @@ const maxTraceState = 2 << 10
 // a trace, and calls of other services on the same server, get none.
 // A tracestate of over 2 KiB is ignored.
 //
-// Unlike other options, it does not disable the member's call stream (embed.Config.Stream). A call
-// that carries a trace is unary, because it needs its own headers.
+// By default, any other option in embed.Config.ServerOptions disables the member's call stream (see
+// embed.Config.Stream). This option leaves it enabled. A call that carries a trace is unary,
+// because it needs its own headers.
 func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 	tracer := provider.Tracer(scope)
 	return observer{grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {

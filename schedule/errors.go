@@ -11,7 +11,7 @@ var (
 	ErrGivenUp = errors.New("the due time was given up")
 	// ErrClock is wrapped by the error that OnError receives if this instance's clock is more than
 	// a minute ahead of the leader's, or if the job record is dated in the future. Correct the
-	// clock, and use Delete to reset such a record.
+	// clock, and use Delete to reset a record that is dated in the future.
 	ErrClock = errors.New("a clock is wrong")
 	// ErrUnknownJob means that no instance has registered the job, or that the caller lacks the
 	// "look" permission for it.

@@ -198,11 +198,11 @@ func (d *memoryDisk) begin(id Identity) error {
 	_, member := id.Members[id.Name]
 	switch {
 	case d.identity == nil:
-		return errors.New("no identity yet")
+		return errors.New("no identity is saved yet")
 	case len(d.kept) > 0:
-		return errors.New("done before")
+		return errors.New("the storage is already initialized")
 	case !member || id.ClusterID == 0:
-		return errors.New("not a member, or no cluster")
+		return errors.New("the identity has no cluster ID, or its name is not among its members")
 	}
 	seen := map[uint64]bool{0: true}
 	for _, member := range id.Members {

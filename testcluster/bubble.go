@@ -94,13 +94,13 @@ func causeOfStall(awake []bubbled) string {
 	}
 	switch {
 	case some(`testcluster\.\(\*sql`):
-		return "the database does not answer. End the transactions of pools that are not from Process.OpenDB"
+		return "a SQL call is blocked in the database. Commit or roll back open transactions on any sql.DB that was not opened with Process.OpenDB"
 	case some(`\[(IO wait|syscall)`):
 		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.Listener and Process.Dial"
 	case some(`\[runn`):
 		return "a goroutine runs without ever waiting. Let its loop sleep, and end it with its context"
 	}
-	return "a goroutine waits for something outside of the test. Create channels, clients and pools inside the function of Explore"
+	return "a goroutine waits for something outside of the test. Create channels, clients and pools inside the function passed to Explore"
 }
 
 // stalledByMutex returns the goroutines that wait for a mutex, if all others wait for the bubble.

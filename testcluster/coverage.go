@@ -67,7 +67,7 @@ func (c *coverage) gaps(allSeeds bool) (gaps []string) {
 // doubts are possible gaps. They fail no test.
 func (c *coverage) doubts() (doubts []string) {
 	if c.expired != (site{}) {
-		doubts = append(doubts, fmt.Sprintf("the deadline of %v passed during a pause. A store that checks its context drops such a request, "+
+		doubts = append(doubts, fmt.Sprintf("the deadline of %v passed during a pause. A store that checks its context drops the expired request, "+
 			"which hides a missing token. Pass context.WithoutCancel(ctx) to Step and to the store", c.expired))
 	}
 	if len(c.idleSeeds) > 0 {

@@ -40,6 +40,6 @@ func (d *Deployment) Resume(i *Instance) { i.warp.Resume() }
 func (d *Deployment) requireRunning(i *Instance) {
 	d.tb.Helper()
 	if !slices.Contains(d.running, i) {
-		d.tb.Fatalf("testcluster: instance %s has ended", i.Name())
+		d.tb.Fatalf("testcluster: instance %s is not running", i.Name())
 	}
 }

@@ -39,7 +39,7 @@
 // grants. A member's SkewRate has the same effect on a wrapper around its Node's client.
 //
 // A cluster with WithGRPC also serves remote clients, over in-memory connections. ClientConfig
-// returns the configuration for client.Dial, and Dial creates such a client on its own machine.
+// returns the configuration for client.Dial, and Dial creates a remote client on its own machine.
 //
 // # Membership changes and rollouts
 //

@@ -66,7 +66,7 @@ func (e *exploration) run(t *testing.T, tr *trial) {
 			s := newScenario(t, e, tr)
 			e.test(t, s)
 			if !s.started.Load() {
-				t.Error("testcluster: the function of Explore has not called Scenario.Run")
+				t.Error("testcluster: the function passed to Explore did not call Scenario.Run")
 			}
 		})
 	})

@@ -41,7 +41,7 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	case err != nil:
 		t.Fatalf("testcluster: %v", err)
 	case test == nil:
-		t.Fatal("testcluster: the function of Explore is nil")
+		t.Fatal("testcluster: the function passed to Explore is nil")
 	case inBubble():
 		t.Fatal("testcluster: call Explore outside of synctest.Test: it makes a bubble for each seed")
 	}

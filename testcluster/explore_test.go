@@ -162,10 +162,10 @@ var misuses = map[string]struct {
 	"no_faults":     {exploring(doNothing, testcluster.WithFaults()), "at least one kind"},
 	"unknown_fault": {exploring(doNothing, testcluster.WithFaults("flood")), `"flood" is not one of`},
 	"nil_option":    {exploring(doNothing, nil), "an option of Explore is nil"},
-	"nil_test":      {exploring(nil), "the function of Explore is nil"},
-	"nil_service":   {running(1, nil), "the function of Run is nil"},
+	"nil_test":      {exploring(nil), "the function passed to Explore is nil"},
+	"nil_service":   {running(1, nil), "the function passed to Run is nil"},
 	"no_processes":  {running(0, lead), "at least 1 process"},
-	"no_Run":        {exploring(doNothing), "has not called Scenario.Run"},
+	"no_Run":        {exploring(doNothing), "did not call Scenario.Run"},
 	"in_a_bubble":   {func(t *testing.T) { synctest.Test(t, exploring(doNothing)) }, "outside of synctest.Test"},
 	"late_check": {exploring(func(_ *testing.T, s *testcluster.Scenario) {
 		s.Run(1, lead)

@@ -15,7 +15,7 @@ import (
 
 // errOver is what the calls of clients return after the end of the test. It is
 // client.ErrClientClosed, so that nothing repeats them in the background.
-var errOver = fmt.Errorf("%w: testcluster: the test has ended, and its cluster with it: wait for whatever uses the client before the test returns", client.ErrClientClosed)
+var errOver = fmt.Errorf("%w: testcluster: the cluster was shut down when the test ended: wait for whatever uses the client before the test returns", client.ErrClientClosed)
 
 // overError is errOver as the error of a call.
 func overError() error {

@@ -82,7 +82,7 @@ func TestUseAfterTheEnd(t *testing.T) {
 		r.end()
 	})
 	for _, cl := range []*testcluster.Client{cl, remote, c.Client()} {
-		if _, err := client.Hold(t.Context(), cl, "a"); !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "the test has ended") {
+		if _, err := client.Hold(t.Context(), cl, "a"); !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "when the test ended") {
 			t.Error("a client whose test has ended says ", err)
 		}
 		_ = cl.Close()

@@ -90,7 +90,7 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 // The test fails if a process that was not killed returns any other error, if serve has not
 // returned 5 minutes after ctx was cancelled, or if no lock was ever granted. A fault of another
 // process can delay a graceful stop. So during a fault and for two TTLs after it, a stop may take
-// longer, or return any error. A rolling restart does not count as such a fault. See also
+// longer, or return any error. A rolling restart does not count as a fault for this rule. See also
 // [WithRestarts].
 //
 // The test also fails for a deadlock: holders wait for each other, and no timeout breaks the cycle.
@@ -109,7 +109,7 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 	}
 	loading, cancelLoads := context.WithCancel(context.WithValue(context.Background(), loadKey{}, true))
 	for _, fn := range s.loads {
-		load := newService(loading, s.t, "a function of Scenario.Go")
+		load := newService(loading, s.t, "a function passed to Scenario.Go")
 		go load.run(func(ctx context.Context) error {
 			s.ofTest.Store(ownGoroutine(), true)
 			fn(ctx)
@@ -175,8 +175,8 @@ func (s *Scenario) checkRecovery() {
 		if !s.covered.stepped {
 			s.t.Log("testcluster: " + noStepGap)
 		}
-		s.t.Error("testcluster: no lock was ever granted, so this run has shown nothing. " +
-			"Let the service use Process.Client, send it requests with Scenario.Go, or give a rare job time with WithDuration")
+		s.t.Error("testcluster: no lock was ever granted, so this run did not test any locking. " +
+			"Check that the service uses Process.Client. If it locks only on request, send requests with Scenario.Go. If it locks rarely, lengthen the run with WithDuration")
 	}
 }
 
@@ -225,7 +225,7 @@ func (s *Scenario) requireSetup(method string, hasFunc bool) {
 		s.t.Fatalf("testcluster: %s is called after Run has begun: call Run once, and last", method)
 	}
 	if !hasFunc {
-		s.t.Fatalf("testcluster: the function of %s is nil", method)
+		s.t.Fatalf("testcluster: the function passed to %s is nil", method)
 	}
 }
 

@@ -60,7 +60,7 @@ func (s *Scenario) checkCycle(found []*pb.Deadlock) {
 		s.cycle.Store(&waitCycle{found[0], time.Now()})
 		s.timeline.add(event{level: cycleLevel, text: "CYCLE: " + deadlock.Describe(found[0])})
 	case time.Since(cycle.since) >= deadlockAfter:
-		s.t.Errorf("testcluster: deadlock: %s. No timeout has ended it in %v. %s",
+		s.t.Errorf("testcluster: deadlock: %s. No timeout broke the cycle within %v. %s",
 			deadlock.Describe(cycle.Deadlock), deadlockAfter, deadlock.Prevention(cycle.Deadlock))
 	}
 }

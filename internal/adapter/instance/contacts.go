@@ -27,9 +27,9 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message) error {
 	from := m.From
 	switch {
 	case membership.BadName(from.Name) != "" || from.Address == "" || len(from.Address) > membership.MaxAddressBytes:
-		return errors.New("its name or its address is invalid")
+		return errors.New("the sending instance has an invalid name or address")
 	case in.cfg.Admits != nil && !in.cfg.Admits(from.Address):
-		return fmt.Errorf("the host of %q is not listed in Join; with certificate files, list all hosts, or one DNS name that all certificates have", from.Address)
+		return fmt.Errorf("the host of %q is not listed in Join; with certificate files, Join must list every instance's host, or one DNS name that is in every instance's certificate", from.Address)
 	case m.ClusterName != in.cfg.Node.ClusterName:
 		return fmt.Errorf("%s belongs to cluster %.64q, and %s to %q", from.Name, m.ClusterName, in.Name(), in.cfg.Node.ClusterName)
 	}

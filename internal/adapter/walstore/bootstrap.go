@@ -35,11 +35,11 @@ func (s *Store) Join(id raftlock.Identity) error {
 func (s *Store) bootstrap(act string, id raftlock.Identity, join bool) error {
 	switch {
 	case s.identity == nil:
-		return fmt.Errorf("%s: no identity yet", act)
+		return fmt.Errorf("%s: no identity is saved yet", act)
 	case len(s.identity.Members) > 0:
-		return fmt.Errorf("%s: done before", act)
+		return fmt.Errorf("%s: the storage is already initialized", act)
 	case id.Joined != join:
-		return fmt.Errorf("%s: an identity with Joined: %t", act, id.Joined)
+		return fmt.Errorf("%s: Identity.Joined must be %t", act, join)
 	}
 	ids, err := voters(id)
 	if err != nil {

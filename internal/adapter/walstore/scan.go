@@ -235,7 +235,7 @@ func (s *scan) takeState(payload []byte, pending *mark) error {
 		return fmt.Errorf("state: %w", err)
 	}
 	if s.seq == 0 && len(s.marks) == 0 {
-		return errors.New("a state before the first snapshot")
+		return errors.New("a raft state record precedes the log's first snapshot record")
 	}
 	if pending == nil || v[2] < pending.index {
 		return s.log.state(v[0], v[1], v[2])
@@ -270,7 +270,7 @@ func (s *scan) takeEntry(payload []byte) error {
 func (s *scan) takeSnapshot(payload []byte) error {
 	if v, err := numbers(payload, baseTags); err == nil {
 		if s.seq != 0 || s.log.known() || v[0] != 0 || v[1] != 0 {
-			return fmt.Errorf("snapshot at index %d, term %d without members", v[0], v[1])
+			return fmt.Errorf("the snapshot at index %d, term %d has no members", v[0], v[1])
 		}
 		s.log.begin(0, 0)
 		s.marks = []mark{{conf: &raftpb.ConfState{}}}
@@ -304,13 +304,13 @@ func (s *scan) takeMark(m mark) error {
 		s.log.begin(m.index, m.term)
 		s.marks, s.born = []mark{m}, &m
 	case m.index <= firstIndex || m.term == 0 || s.seq == 0 && len(s.marks) == 0:
-		return fmt.Errorf("a snapshot at index %d, term %d", m.index, m.term)
+		return fmt.Errorf("the snapshot record with index %d and term %d is invalid at this position", m.index, m.term)
 	case m.index > s.log.commit:
 		s.pending = &m
 	case m.index < newest:
-		return fmt.Errorf("a snapshot at index %d after one at %d", m.index, newest)
+		return fmt.Errorf("snapshot records are out of order: index %d follows index %d", m.index, newest)
 	case s.log.known() && s.log.from() <= m.index && !s.log.has(m.index, m.term):
-		return fmt.Errorf("a snapshot at index %d, term %d, where the log has term %d", m.index, m.term, s.log.termOf(m.index))
+		return fmt.Errorf("the snapshot at index %d has term %d, but the log entry has term %d", m.index, m.term, s.log.termOf(m.index))
 	case m.index == newest: // named once more
 		s.marks[len(s.marks)-1] = m
 	default:

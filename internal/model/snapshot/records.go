@@ -103,14 +103,14 @@ type snapshotWalker struct {
 func (w *snapshotWalker) block(b []byte) error {
 	f := codec.NewReader(b, "snapshot", 0)
 	if w.short || w.last == recordEnd {
-		f.Malformed("a block after the last one")
+		f.Malformed("data follows the final block")
 	}
 	for f.NextInAnyOrder() {
 		if record := f.Message(); f.Err == nil {
 			f.Fail(w.record(f.Num, record))
 		}
 		if f.Offset() >= blockFill && f.Offset() < len(b) {
-			f.Malformed("a block that is too long")
+			f.Malformed("a block is too long")
 		}
 	}
 	w.short = len(b) < blockFill

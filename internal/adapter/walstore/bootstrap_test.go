@@ -16,6 +16,7 @@ import (
 // A copy of the directory at every step of Bootstrap loads as before the call or
 // as after it, and goes on from there.
 func TestBootstrapCrashesAnywhere(t *testing.T) {
+	testsize.NeedsUnix(t, "copying a log segment while it is being created")
 	t.Parallel()
 	before, after := loadedBare(), loadedStarted(t)
 	for _, leftovers := range []bool{false, true} {

@@ -124,8 +124,7 @@ func readDir(tb testing.TB, dir string) map[string]string {
 			return err
 		}
 		name, _ := filepath.Rel(dir, path)
-		name = filepath.ToSlash(name)
-		buf, err := fs.ReadFile(liveDir(dir), name)
+		buf, err := fs.ReadFile(liveDir(dir), filepath.ToSlash(name))
 		files[name] = string(buf)
 		return err
 	}))

@@ -111,7 +111,7 @@ func (s *State) StartRenewal(now clock.Mark) (ttl, limit time.Duration) {
 // answer may take more than half of the TTL, so the next renewal does not wait for it. And the
 // holder is told sooner of a loss, because that news may wait for a processor, too.
 func (s *State) AllowForDelay(now clock.Mark, delay time.Duration) {
-	s.renewIn(now, s.ttl/4)
+	s.renewIn(now, s.ttl/8)
 	if stop := s.ExpiresAt.Add(-min(delay, s.ttl/10)); stop.Before(s.StopAt) {
 		s.StopAt = stop
 	}

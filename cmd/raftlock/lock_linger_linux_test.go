@@ -81,11 +81,11 @@ func TestLingerWarnsAfterAHandledSignal(t *testing.T) {
 
 func TestLingerDoesNotFailARunByMaxHold(t *testing.T) {
 	t.Parallel()
-	p := newFleet(t, 1, nil).raftlock("cron", "a", "@every 1s", "--max-hold=20s", "--kill-after=19s", "--ttl=5m", "--linger=1h", "--drain=1h",
-		"--", "sh", "-c", "sleep 600 & : >ran")
+	p := newFleet(t, 1, nil).raftlock("cron", "a", "@every 1s", "--max-hold=12s", "--kill-after=19s", "--ttl=5m", "--linger=1h", "--drain=1h",
+		"--", "sh", "-c", "(sleep 1; : >ran) & sleep 600 &")
 	p.Dir = t.TempDir()
 	p.start()
-	eventually(t, "the job runs", func() bool { return exists(filepath.Join(p.Dir, "ran")) })
+	eventually(t, "the short task finishes", func() bool { return exists(filepath.Join(p.Dir, "ran")) })
 	send(t, p.Process.Pid, unix.SIGTERM)
 	if code := p.end(); code != 0 || strings.Count(p.err.String(), "raftlock: ") != strings.Count(p.err.String(), "warning: terminated") {
 		t.Errorf("exit code %d: %s", code, &p.err)

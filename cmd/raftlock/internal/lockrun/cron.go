@@ -101,7 +101,7 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
 	defer signal.Stop(s.signals)
 	if c.maxHold > 0 { // lingering must not fail a run that has exited in time
-		s.lingerUntil = supervise.Now().Add(max(0, c.maxHold-c.grace-c.guard()))
+		s.lingerUntil = supervise.Now().Add(c.maxHold - min(c.grace+c.guard(), c.maxHold/4))
 	}
 	result, err := c.supervise(s, run)
 	switch {

@@ -270,7 +270,7 @@ func (l *Lock) supervise(s *invocation, held holding) (supervise.Result, error) 
 	result, err := supervise.Run(spec)
 	if result.CutShort != "" {
 		briefly(func() {
-			l.say("warning: terminated processes that the command left running: %s; their work may be incomplete; unless interrupted, they have --linger (now %v) to finish", result.CutShort, l.linger)
+			l.say("warning: terminated processes that the command left running: %s; their work may be incomplete; they have --linger (now %v) to finish, unless a signal, a lost lock or cron's --max-hold comes first", result.CutShort, l.linger)
 		})
 	}
 	return result, err

@@ -17,7 +17,8 @@ import "context"
 //   - [ErrTimeout] or [ErrClientClosed].
 //
 // To wrap a client, embed it in your type. If you replace it while the wrapper is in use, keep the
-// mutex for that in the same struct.
+// mutex for that in the same struct. A wrapper that has any mutex hides the client's instance name,
+// and the simulated clock of a testcluster client.
 //
 // A wrapper must not change the RequestID of an Acquire, or drop its context's values.
 // Otherwise cancelling a retry or duplicate can release a grant that is in use, and the lock gets

@@ -48,7 +48,8 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // address is taken from Request.RemoteAddr, which a client on a Unix socket can choose freely.
 //
 // A caller that exceeds its rate limit gets status 429. A member serves up to 32 viewers at a time.
-// One identity may use half of the slots that others are not using, so at most 16. Forced releases
+// One identity may have up to 16 viewers, and fewer while others are connected: it gets half of
+// the slots that they leave. Forced releases
 // have separate limits of the same size.
 //
 // If your server uses HTTP/2, set HTTP2.WriteByteTimeout. Otherwise a request blocks forever if its

@@ -18,7 +18,7 @@ var ErrInvalidToken = errors.New("fence: invalid token")
 type StaleError struct {
 	Resource string // the name of the resource
 	Token    int64  // the rejected token
-	Greatest int64  // the highest token or floor seen so far; greater than Token
+	Greatest int64  // the lowest token that the resource still accepts; greater than Token
 }
 
 func (e *StaleError) Error() string {

@@ -31,8 +31,9 @@ type options struct {
 // After an error, a panic or a cancellation, the next caller gets a new fencing token, so late
 // writes are rejected.
 //
-// If another process waits for the lock, an idle grant is released immediately, and a busy one
-// after the time set by [WithTurn]. If the grant was used only once, the Set stops caching that
+// If another process waits for the lock, an idle grant is released immediately. A busy grant
+// admits no more callers once it is older than the time set by [WithTurn], and is released when its
+// current caller finishes. If the grant was used only once, the Set stops caching that
 // lock for one second.
 //
 // Keep has these trade-offs:

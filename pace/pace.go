@@ -38,7 +38,8 @@ import (
 // process is shared by all callers, as the run queue is.
 var process = &pacer{yield: runtime.Gosched, isEmpty: isRunQueueEmpty}
 
-// Wait blocks until the process has CPU time for a new piece of work. It returns ctx.Err() if ctx
+// Wait delays new work while the Go scheduler has a backlog, and otherwise returns immediately.
+// It returns ctx.Err() if ctx
 // ends first or has already ended, and otherwise nil.
 func Wait(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {

@@ -36,8 +36,8 @@ type Storage interface {
 	// damage, it changes nothing, and returns an error that wraps ErrCorrupt and names the file and
 	// offset.
 	//
-	// The base is the newest snapshot. If its file is damaged, Load logs that and uses the older
-	// one. No data is lost, because the log still has the entries in between. If no usable base
+	// Load starts from the newest snapshot. If its file is damaged, it logs that and uses the older
+	// one. No data is lost, because the log still has the entries in between. If no usable snapshot
 	// remains, the error wraps ErrCorrupt. If the newest snapshot has a newer version's format, the
 	// error wraps raftlock.ErrUnknownFormat.
 	Load() (Recovered, error)

@@ -113,7 +113,7 @@ func (t *Roster) misfit(c *Change) string {
 	case r == nil || r.Since != c.Since:
 		return "that membership does not exist"
 	case c.Kind == Bind && (r.Node != 0 || c.Node == 0 || t.ByNode(c.Node) != nil):
-		return "the membership is taken, or the node is already a member"
+		return "the member already has a node ID, or the new node ID is zero or in use"
 	case c.Kind != Bind && r.Node != c.Node:
 		return "the membership belongs to another node"
 	case c.Kind == Promote && (r.Node == 0 || r.Voter):

@@ -109,7 +109,7 @@ func readBlocks(r io.Reader, sum uint32, each func(block []byte) error) error {
 		}
 		sum = crc32.Update(crc32.Update(sum, castagnoli(), head[:4]), castagnoli(), block)
 		if binary.LittleEndian.Uint32(head[4:]) != sum {
-			return fmt.Errorf("%w: checksum of a block", codec.ErrMalformed)
+			return fmt.Errorf("%w: block checksum mismatch", codec.ErrMalformed)
 		}
 		if err := each(block); err != nil {
 			return err

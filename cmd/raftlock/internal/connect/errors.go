@@ -40,7 +40,7 @@ func Explain(err error) error {
 
 // notServing matches the answers of an instance that was reached, but has no working cluster. They
 // include their own advice. Their code is that of a failed connection, so only the text tells them apart.
-var notServing = regexp.MustCompile(`no cluster was found|to restore the quorum|a recovery has begun`)
+var notServing = regexp.MustCompile(`no cluster was found|to restore the quorum|a recovery has begun|TLS with other instances fails`)
 
 // noAnswer is the error of a call that has run out of time. A member may hang, or wait for a leader.
 func noAnswer(why string) error {

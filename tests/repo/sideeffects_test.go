@@ -59,6 +59,7 @@ func TestNoSideEffects(t *testing.T) {
 // Variables of a package that are not constants in all but name, and why they
 // may stay.
 var knownVariables = map[string]string{
+	"internal/call/clientenv.fieldCache":             "facts about types, which never change",
 	"internal/model/frame.spareForwards":             "has only zeroed memory; frames are made and dropped in different packages",
 	"schedule.groups":                                "lets the jobs of one client share a watch; an entry ends with its last call of Run",
 	"testcluster.runningScenarios":                   "lets a Step whose context has no process find its test; an entry ends with its Run",

@@ -80,13 +80,11 @@ func search[T any](client any, accept func(T) bool) bool {
 // through embedded structs without copying them, because their methods are promoted anyway.
 func embeddedClient(wrapper reflect.Value, depth int) any {
 	wrapper = reflect.Indirect(wrapper)
-	if wrapper.Kind() != reflect.Struct || depth == 0 || hasMutex(wrapper.Type()) {
+	if wrapper.Kind() != reflect.Struct || depth == 0 {
 		return nil
 	}
-	for i := range wrapper.NumField() {
-		field := wrapper.Field(i)
-		switch {
-		case !wrapper.Type().Field(i).Anonymous || !mayHoldClient(field.Type()):
+	for _, i := range clientFields(wrapper.Type()) {
+		switch field := wrapper.Field(i); {
 		case field.Kind() != reflect.Interface:
 			if inner := embeddedClient(field, depth-1); inner != nil {
 				return inner
@@ -96,6 +94,25 @@ func embeddedClient(wrapper reflect.Value, depth int) any {
 		}
 	}
 	return nil
+}
+
+// fieldCache has the results of clientFields. Each hold makes several lookups, and inspecting
+// method sets takes microseconds.
+var fieldCache sync.Map
+
+// clientFields returns the indexes of the fields in which a struct may embed a client.
+func clientFields(wrapper reflect.Type) []int {
+	if cached, ok := fieldCache.Load(wrapper); ok {
+		return cached.([]int)
+	}
+	var fields []int
+	for i := range wrapper.NumField() {
+		if f := wrapper.Field(i); f.Anonymous && mayHoldClient(f.Type) && !hasMutex(wrapper) {
+			fields = append(fields, i)
+		}
+	}
+	fieldCache.Store(wrapper, fields)
+	return fields
 }
 
 // hasMutex reports whether a wrapper may be replacing its client under a lock, for example to redial.

@@ -93,3 +93,10 @@ func TestLogKeepsTheFirstClientThatACallReaches(t *testing.T) {
 		t.Error("a log has no logger")
 	}
 }
+
+func BenchmarkLookupBehindWrappers(b *testing.B) {
+	var c Client = &nested{plain: &plain{new(base)}}
+	for b.Loop() {
+		Clock(c)
+	}
+}

@@ -87,6 +87,9 @@ func noted[R any](j *journal, call func(c client.Client) (R, error)) (R, error) 
 		return op
 	}
 	res, err := call(rec.Client(&announcing{j.Client, func() { j.write(number, op()) }}, j.name))
+	if len(rec.History().Ops) == 0 { // the recorder leaves out the client's own shared reads
+		return res, err
+	}
 	answered := op()
 	answered.To = j.instant()
 	j.write(number, answered)

@@ -58,7 +58,7 @@ func TestKeepRewritesOnlyItsOwnTable(t *testing.T) {
 	docs, out := runCompare(t, "-parts keep")
 	wantAll(t, out, "| ≥ 12 |")
 	others, own, _ := strings.Cut(readFile(t, docs, "reference/benchmarks.md"), keepBegin)
-	wantAll(t, own, "1 × 20ms", "| each call at the next instance", "| 500 idle holds", "quarter of 400 new names")
+	wantAll(t, own, "1 × 20ms", "| instances take turns on 1 lock", "| 500 idle holds", "quarter of 400 new names")
 	if !strings.HasPrefix(readFile(t, copyOfDocs(t), "reference/benchmarks.md"), others) {
 		t.Errorf("the other tables have changed:\n%s", others)
 	}

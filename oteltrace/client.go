@@ -58,6 +58,10 @@ type hold struct {
 	renewals int // under way
 }
 
+// Clock and InstanceName are for package clientenv, which does not look behind a mutex.
+func (t *traced) Clock() clock.Clock   { return t.clock }
+func (t *traced) InstanceName() string { return clientenv.Instance(t.Client) }
+
 // CountLostLock implements metrics.LossCounter.
 func (t *traced) CountLostLock() { clientenv.CountLostLock(t.Client, nil) }
 

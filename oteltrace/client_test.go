@@ -188,3 +188,30 @@ func TestOnceThatSucceedsHasNoSpanWithAnError(t *testing.T) {
 		}
 	})
 }
+
+func TestHoldHasTheNameAndClockOfTheTracedClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, _ := newProvider(t)
+		cluster := testcluster.New(t, 1)
+		named, err := client.Hold(t.Context(), oteltrace.Wrap(cluster.Node(0).Client(), provider), "a")
+		must(t, err)
+		if owner := named.Lock().OwnerID; !strings.HasSuffix(owner, "@n1") {
+			t.Errorf("the owner %q does not name its instance", owner)
+		}
+		must(t, named.Release(t.Context()))
+
+		ahead := cluster.Client()
+		ahead.SkewRate(1e6)
+		time.Sleep(time.Minute)
+		ahead.SkewRate(0)
+		traced := oteltrace.Wrap(ahead, provider)
+		defer traced.Close()
+		held, err := client.Hold(t.Context(), traced, "b", client.WithTTL(time.Second))
+		must(t, err)
+		ahead.Cut()
+		time.Sleep(time.Second)
+		if !errors.Is(held.Err(), client.ErrLockLost) {
+			t.Errorf("after its TTL, the hold reports %v", held.Err())
+		}
+	})
+}

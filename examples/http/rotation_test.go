@@ -68,6 +68,8 @@ func rotateSecret(t *testing.T, program string) {
 	if runtime.GOOS == "linux" {
 		running["cron with the secret"] = raftlock("cron", "a", "@every 1s", "--secret-file", own, "--", "echo", "tick")
 		running["cron with a certificate"] = raftlock("cron", "b", "@every 1s", "--cert", app+".pem", "--key", app+".key", "--ca", app+".ca.pem", "--", "echo", "tick")
+		running["lock"] = raftlock("lock", "c", "--ttl=1h", "--secret-file", own, "--",
+			"sh", "-c", `while [ -d "$0" ] && [ ! -e "$0/done" ]; do echo tick; sleep 0.1; done`, dir)
 	}
 	awaitTicks(t, "at the start", running)
 	for _, step := range []struct{ name, instances, afterwards string }{
@@ -82,6 +84,11 @@ func rotateSecret(t *testing.T, program string) {
 			distribute(step.afterwards)
 		}
 		awaitTicks(t, "after the step "+step.name, running)
+	}
+	if running["lock"] != nil { // only its release can free the lock within the TTL
+		write(t, filepath.Join(dir, "done"), "")
+		raftlock("lock", "c", "--secret-file", own, "--", "echo", "taken over").await(t, "taken over")
+		delete(running, "lock")
 	}
 	write(t, app+".key", "damaged")
 	for name := range services {

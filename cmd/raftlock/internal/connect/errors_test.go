@@ -51,3 +51,17 @@ func TestExplainBeforeInitDoesNotBlameTheEndpoints(t *testing.T) {
 		}
 	})
 }
+
+func TestExplainNamesALostQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.Deploy(t, 3)
+		locks := d.Dial()
+		d.Kill(d.Settle()[1:]...)
+		time.Sleep(time.Minute)
+		_, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "c"})
+		e, ok := errors.AsType[*exit.Error](Explain(err))
+		if !ok || e.Code != exit.NoCluster || !strings.Contains(e.Error(), "quorum") || strings.Contains(e.Error(), "--endpoints") {
+			t.Errorf("it says %v", Explain(err))
+		}
+	})
+}

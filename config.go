@@ -111,7 +111,8 @@ type Limits struct {
 	Bytes int64
 
 	// Pending limits the number of calls that are waiting to be applied. Calls that wait in a
-	// lock's queue do not count. The default is 65 536, and the maximum is 1 million.
+	// lock's queue do not count. The default is 65 536, or less if Config.Memory is set. The
+	// maximum is 1 million.
 	//
 	// Four kinds of calls each have a separate limit of the same size: renewals and releases;
 	// retried acquires and cancels; GetLockInfo; and withdrawals of cancelled calls, whose limit is
@@ -121,8 +122,9 @@ type Limits struct {
 	// Pending also limits the GetLocks calls that wait for changes. With a policy, one identity may
 	// use three quarters of the slots that others are not using.
 	//
-	// If more than two calls share one waiter, the additional calls are subject to the same limits,
-	// and fail with client.ErrWaitQueueFull above them.
+	// Calls of one caller for one lock, such as retries, share a waiter. Beyond the first two of
+	// each waiter, such calls have a separate limit of Pending calls and 64 MiB. Above it, they fail
+	// with client.ErrWaitQueueFull.
 	Pending int
 }
 

@@ -94,9 +94,10 @@ type Rights struct {
 type Limits struct {
 	// Locks limits the identity's combined number of grants and waiters across the cluster.
 	Locks int64 `json:"locks"`
-	// Waiters limits the identity's number of waiters across the cluster. If more than two calls
-	// share one waiter, the additional calls are counted separately against Waiters and Bytes, and
-	// fail with client.ErrWaitQueueFull above either limit.
+	// Waiters limits the identity's number of waiters across the cluster. Calls of one caller for
+	// one lock, such as retries, share a waiter. Beyond the first two of each waiter, such calls
+	// are counted separately against Waiters and Bytes, and fail with client.ErrWaitQueueFull above
+	// either limit.
 	Waiters int64 `json:"waiters"`
 	// Bytes limits the memory of the identity's grants and waiters across the cluster, estimated as
 	// for raftlock.Limits.Bytes. The call that crosses the limit still succeeds.

@@ -172,8 +172,8 @@ type EnqueueWaiterRequest struct {
 	// ClientID identifies the waiting process.
 	ClientID string
 
-	// Timeout limits the time in the queue, up to 24 h. Zero selects the cluster's default,
-	// normally 60 s.
+	// Timeout limits the time in the queue. Zero selects the cluster's default, normally 60 s. The
+	// maximum is 24 h, unless the cluster sets another.
 	Timeout time.Duration
 
 	// Priority orders the queue: higher first, −1000 to 1000.

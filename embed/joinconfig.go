@@ -85,7 +85,7 @@ func (c *Config) checkFormerInstance() error {
 		return nil
 	}
 	return fmt.Errorf("%w: the data directory %s was used with Join, and other instances may be the voters now: "+
-		"set Join again; to stop using Join, stop all instances, and create the first directory with `raftlock restore`, "+
+		"set Join again; to stop using Join instead, stop all instances, and create the first member's data directory with `raftlock restore`, "+
 		"because fencing tokens can decrease if all directories are empty (docs/guides/fixed-members.md)", raftlock.ErrWrongCluster, c.DataDir)
 }
 

@@ -96,8 +96,8 @@ func (e *Election) Resign() {
 }
 
 // Leader asks the cluster for the current leader, and returns [ErrVacant] if there is none. It
-// works without Run. In an outage, it fails like [Owner]. If the leader uses [client.Lead], its ID
-// is its ClientID.
+// works without Run. In an outage, Leader retries and fails like GetLockInfo, so give ctx a
+// deadline. If the leader uses [client.Lead], the result's ID is the leader's ClientID.
 func (e *Election) Leader(ctx context.Context) (Holder, error) {
 	if e.bad != nil {
 		return Holder{}, e.bad

@@ -144,7 +144,7 @@ func (m *MemoryStorage) SaveIdentity(id Identity) error {
 			want := *cloneIdentity(*d.identity)
 			want.Started, want.Forgotten = id.Started, id.Forgotten
 			if !sameIdentity(want, id) {
-				return errors.New("raftlock: save identity: only Started and Forgotten may change once there are members")
+				return errors.New("raftlock: save identity: once Members is set, only the fields Started and Forgotten may change")
 			}
 		}
 		d.identity = cloneIdentity(id)

@@ -61,9 +61,9 @@ type Storage interface {
 	// entries, and only hard states with a commit index of 0.
 	Join(id Identity) error
 
-	// Append durably stores entries and the hard state, unless that is empty. It uses one write and
-	// one fsync, plus another if the entries come with a new term, so that a crash never leaves an
-	// entry with a higher term than the hard state.
+	// Append durably stores entries. It also stores hard, unless hard is empty. It uses one write
+	// and one fsync, plus another if the entries come with a new term, so that a crash never leaves
+	// an entry with a higher term than the hard state.
 	//
 	// The first entry's index is at most one past the end of the log. Existing entries from that
 	// index on are replaced, and must not be committed. Append does not take ownership of its
@@ -71,8 +71,8 @@ type Storage interface {
 	//
 	// Once Append has returned nil, Load must return the data even after a power failure. As an
 	// exception, a hard state that changes only the commit index need not be synced, and may be
-	// lost in a crash. Raft recovers the commit index, and until then, membership changes are read
-	// from the entries.
+	// lost in a crash. That is safe: raft recovers the commit index, and until then raftlock reads
+	// membership changes from the entries.
 	Append(hard *raftpb.HardState, entries []*raftpb.Entry) error
 
 	// CreateSnapshot starts writing a snapshot to a temporary location. The index, term and members

@@ -15,8 +15,8 @@ const (
 	FaultPause Fault = "pause"
 	// FaultKill ends a process as kill -9 does, and starts another within 5 s.
 	FaultKill Fault = "kill"
-	// FaultCut disconnects a process from the cluster and from HTTP for up to two TTLs. Its steps,
-	// such as database calls, still succeed.
+	// FaultCut disconnects a process from the cluster for up to two TTLs, and blocks HTTP requests
+	// to and from it. Its store operations (see [Step]) still succeed.
 	FaultCut Fault = "network cut"
 	// FaultLostAnswers drops the responses to a process's lock calls, and the HTTP responses that
 	// it sends and receives, for up to two TTLs. The requests still take effect.

@@ -90,7 +90,7 @@ func describe(held []*client.LockInfo) string {
 	var b strings.Builder
 	for _, l := range held {
 		for _, h := range l.Holders {
-			fmt.Fprintf(&b, "\n\t%q by %q, token %d, for %v more if nobody renews it, %d waiting",
+			fmt.Fprintf(&b, "\n\t%q is held by %q, token %d, expires in %v unless renewed, %d waiting",
 				l.LockID, h.ClientID, h.Version, time.Until(h.ExpiresAt).Round(time.Millisecond), l.WaiterCount)
 		}
 	}

@@ -19,7 +19,7 @@ func TestRequireReleasedNamesLockAndOwner(t *testing.T) {
 		l := clustertest.Hold(t, cl, "forgotten", "the owner")
 		clustertest.Give(t, cl, clustertest.Hold(t, cl, "released", "other"))
 		r.end()
-		r.wants(t, true, "1 of its locks", `"forgotten" by "the owner"`, fmt.Sprintf("token %d", l.Version))
+		r.wants(t, true, "1 of its locks", `"forgotten" is held by "the owner"`, fmt.Sprintf("token %d", l.Version))
 	})
 }
 
@@ -32,7 +32,7 @@ func TestRequireReleasedNamesAllHolders(t *testing.T) {
 			clustertest.Take(t, c.Client(), &client.AcquireRequest{LockID: "l", ClientID: owner, RequestID: "r", TTL: clustertest.LongTTL, Weight: 1, Limit: client.Unlimited})
 		}
 		r.end()
-		r.wants(t, true, "1 of its locks", `"l" by "first"`, `"l" by "second"`)
+		r.wants(t, true, "1 of its locks", `"l" is held by "first"`, `"l" is held by "second"`)
 	})
 }
 

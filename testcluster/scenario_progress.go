@@ -65,7 +65,7 @@ func (s *Scenario) stoppedWork(since time.Time) (stopped []string) {
 	defer s.mu.Unlock()
 	for _, at := range s.baseline.steady {
 		if s.worked[at].Before(since) {
-			stopped = append(stopped, fmt.Sprintf("the step %v goes on in a run without faults, but not here", at))
+			stopped = append(stopped, fmt.Sprintf("the step %v repeats in a run without faults, but has not run since the recovery from the faults", at))
 		}
 	}
 	for _, g := range s.liveGrants() {

@@ -80,7 +80,7 @@ func (l *ledger) entry(kind raftpb.EntryType, term, index uint64) error {
 	case term > l.term:
 		return fmt.Errorf("entry %d of term %d in term %d", index, term, l.term)
 	case raftpb.EntryType_name[int32(kind)] == "":
-		return fmt.Errorf("entry %d of type %d", index, kind)
+		return fmt.Errorf("entry %d has the unknown type %d", index, kind)
 	case !l.known() || index <= l.from():
 		l.begin(index, term)
 		return nil

@@ -90,7 +90,7 @@ func readBody(b []byte) (rec record, n int, err error) {
 		return rec, 0, err
 	}
 	if kind > uint64(wal.SnapshotType) {
-		return rec, 0, fmt.Errorf("record of type %d", kind)
+		return rec, 0, fmt.Errorf("unexpected record type %d", kind)
 	}
 	rec.kind = int64(kind)
 	sum, n, err := field(b, n, 0x10)
@@ -125,7 +125,7 @@ func field(b []byte, at int, tag byte) (value uint64, next int, err error) {
 		return 0, 0, errCut
 	}
 	if b[at] != tag {
-		return 0, 0, fmt.Errorf("byte %#02x where %#02x belongs", b[at], tag)
+		return 0, 0, fmt.Errorf("found byte %#02x, expected %#02x", b[at], tag)
 	}
 	at++
 	value, n := protowire.ConsumeVarint(b[at:])

@@ -125,7 +125,7 @@ func listSegments(dir string) ([]segment, error) {
 		seg.index, _ = strconv.ParseUint(match[2], 16, 64)
 		if n := len(segments); n > 0 && seg.seq != segments[n-1].seq+1 {
 			want := segments[n-1].seq + 1
-			return nil, corruptFile(path, "segment %d where segment %d belongs: a file is missing or was renamed", seg.seq, want)
+			return nil, corruptFile(path, "found segment %d, expected segment %d: a file is missing or was renamed", seg.seq, want)
 		}
 		segments = append(segments, seg)
 	}
@@ -187,10 +187,10 @@ func (s *scan) stop(path string, buf []byte, off int, last bool, cause error) er
 // take accepts a record whose checksum is right.
 func (s *scan) take(rec record) error {
 	if (rec.kind == wal.CrcType) != (s.seen == 0) || (rec.kind == wal.MetadataType) != (s.seen == 1) {
-		return fmt.Errorf("record %d of the segment is of type %d", s.seen, rec.kind)
+		return fmt.Errorf("record %d of the segment has the unexpected type %d", s.seen, rec.kind)
 	}
 	if s.begins && s.seq > 0 && s.seen == 2 && rec.kind != wal.StateType {
-		return fmt.Errorf("the log begins with a record of type %d, and not with a state", rec.kind)
+		return fmt.Errorf("the log begins with a record of type %d, expected a hard state record", rec.kind)
 	}
 	pending := s.pending
 	s.pending = nil // whatever this is, if it does not commit the snapshot, that one was given up
@@ -259,7 +259,7 @@ func (s *scan) takeEntry(payload []byte) error {
 		return fmt.Errorf("entry: %w", err)
 	}
 	if v[0] > math.MaxInt32 {
-		return fmt.Errorf("entry of type %d", v[0])
+		return fmt.Errorf("unknown entry type %d", v[0])
 	}
 	s.top = max(s.top, v[2])
 	return s.log.entry(raftpb.EntryType(v[0]), v[1], v[2])

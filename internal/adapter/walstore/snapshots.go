@@ -332,7 +332,7 @@ func (s *Store) readBack(file io.Reader, m mark) (offset int, err error) {
 	counted := &countingReader{from: file}
 	meta, err := s.check(counted)
 	if err == nil && !markOf(meta).same(m) {
-		err = fmt.Errorf("it is the snapshot {%v}, where {%v} belongs", meta, m.meta())
+		err = fmt.Errorf("found snapshot {%v}, expected {%v}", meta, m.meta())
 	}
 	return counted.n, err
 }

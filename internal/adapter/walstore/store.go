@@ -221,7 +221,7 @@ func (s *Store) saveIdentity(id raftlock.Identity) error {
 		want := *s.identity
 		want.Started, want.Forgotten = id.Started, id.Forgotten
 		if !sameIdentity(want, id) {
-			return errors.New("save identity: only Started and Forgotten may change once there are members")
+			return errors.New("save identity: once Members is set, only the fields Started and Forgotten may change")
 		}
 	} else if len(id.Members) > 0 || id.Joined {
 		return errors.New("save identity: members are set by Bootstrap and Join")

@@ -226,11 +226,11 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 func (h *Hello) verifyForeign(theirs *Hello) error {
 	switch {
 	case h.isSplitFrom(theirs):
-		return fmt.Errorf("%w: %s belongs to a cluster %q (id %x) that knows member %q with a different data directory; this directory has formed "+
-			"a cluster of its own (id %x); with all current members in InitialCluster, %s; if the two clusters are unrelated, "+
+		return fmt.Errorf("%w: %s belongs to a cluster %q (id %x) that has recorded a different data directory for member %q; this member has bootstrapped "+
+			"a separate cluster (id %x); with all current members in InitialCluster, %s; if the two clusters are unrelated, "+
 			"give them different cluster names", ErrSplit, theirs.Name, h.ClusterName, theirs.ClusterID, h.Name, h.ClusterID, diskLostRemedy(h.Name))
 	case theirs.isSplitFrom(h):
-		return fmt.Errorf("%w: the data directory of member %q is not the one that this cluster knows, and has made a cluster of its own (id %x)",
+		return fmt.Errorf("%w: member %q runs on a different data directory than this cluster has recorded, and has bootstrapped a separate cluster (id %x)",
 			ErrPeerDiskLost, theirs.Name, theirs.ClusterID)
 	}
 	return Refused("%s belongs to another cluster %q (id %x) than this member (id %x)",
@@ -268,7 +268,7 @@ func (h *Hello) verifyUs(theirs *Hello) error {
 	case h.Members == nil && !theirs.Started:
 		return Refused("%s", anotherDirectory(h.Name))
 	case h.Members == nil || known && theirs.MembersAt == h.MembersAt:
-		return fmt.Errorf("%w: %s knows member %q with another data directory; %s",
+		return fmt.Errorf("%w: %s has recorded a different data directory for member %q; %s",
 			membership.ErrDiskLost, theirs.Name, h.Name, diskLostRemedy(h.Name))
 	case theirs.MembersAt > h.MembersAt:
 		return fmt.Errorf("%w, says %s: %s", membership.ErrRemoved, theirs.Name, membership.RemovedRemedy)
@@ -289,7 +289,7 @@ func (h *Hello) verifyThem(theirs *Hello) error {
 	case theirs.Members == nil && !h.Started:
 		return Refused("%s", anotherDirectory(theirs.Name))
 	case theirs.Members == nil || known && theirs.MembersAt == h.MembersAt:
-		return fmt.Errorf("%w: member %q has another data directory than this cluster knows", ErrPeerDiskLost, theirs.Name)
+		return fmt.Errorf("%w: member %q runs on a different data directory than this cluster has recorded", ErrPeerDiskLost, theirs.Name)
 	case h.MembersAt > theirs.MembersAt:
 		return fmt.Errorf("%w: the member %q of this data directory was removed or replaced", errPeerRemoved, theirs.Name)
 	}

@@ -29,9 +29,9 @@ import (
 // when it changes.
 //
 // Fields that you set in the result override the environment. The variables for certificate files
-// are ignored if Secret is set, or if PeerTLS or ClientTLS has its own certificate. But if the
-// variables name a CA, a tls.Config overrides them only if it also verifies callers against its own
-// CAs.
+// are ignored if Secret is set, or if PeerTLS or ClientTLS has its own certificate. If the
+// variables name a CA, that tls.Config must also verify callers: it needs ClientCAs and
+// RequireAndVerifyClientCert, or GetConfigForClient. Otherwise the variables stay in effect.
 //
 // The error names each variable that is invalid. Open checks that the values are consistent. If
 // Logger is set, Open also warns about variables that have no effect, or look misspelled.

@@ -109,8 +109,9 @@ func (m *Member) Name() string { return m.core.Name() }
 // Client returns the client for [client.Do] and all other lock calls.
 //
 // With Join, all callers share one client, and its Close does nothing. Its locks and pending
-// acquires survive a change of the instance's role, and Authorize does not apply to it. In the
-// other modes, a member returns [raftlock.Node.Client], and a non-member a shared client.
+// acquires survive a change of the instance's role, and Authorize does not apply to it.
+// Without Join, Client returns [raftlock.Node.Client] on a member, and one shared client on a
+// non-member.
 func (m *Member) Client() client.Client { return m.core.Client() }
 
 // Node returns the underlying node, or nil if this instance is not a member. With Join, do not

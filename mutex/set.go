@@ -181,9 +181,10 @@ func (s *Set) lockedUse(name string) (*use, error) {
 }
 
 // Close releases all locks. It fails waiting calls and cancels the holders' contexts with
-// [ErrClosed], and waits for the holders to finish. If ctx ends first, Close returns an error, and
-// each holder keeps its lock until it finishes. Close waits for pending releases for up to 5 s
-// after ctx ends, and then leaves them to the background.
+// [ErrClosed], and waits for the holders to finish. If ctx ends while a holder is still working,
+// Close returns an error, and each holder keeps its lock until it finishes. If only releases are
+// pending when ctx ends, Close waits up to 5 s more and returns nil. Unfinished releases continue
+// in the background.
 //
 // Close may be called again. It does not close the client.
 func (s *Set) Close(ctx context.Context) error {

@@ -227,7 +227,7 @@ func (m *MemoryStorage) Append(hard *raftpb.HardState, entries []*raftpb.Entry) 
 			return nil
 		}
 		if len(d.kept) == 0 {
-			return errors.New("raftlock: append: no log yet")
+			return errors.New("raftlock: append: the log is not initialized")
 		}
 		return d.append(hard, entries)
 	})
@@ -249,7 +249,7 @@ func (d *memoryDisk) append(hard *raftpb.HardState, entries []*raftpb.Entry) err
 			term = log[len(log)-1].GetTerm()
 		}
 		if base == 0 || e.GetIndex() != last+1 || e.GetTerm() < term || e.GetTerm() > hard.GetTerm() {
-			return fmt.Errorf("raftlock: append: entry %d of term %d after entry %d of term %d, in term %d with %d committed",
+			return fmt.Errorf("raftlock: append: entry %d (term %d) cannot follow entry %d (term %d); the current term is %d, and the commit index is %d",
 				e.GetIndex(), e.GetTerm(), last, term, hard.GetTerm(), d.hard.GetCommit())
 		}
 		log = append(log, e)

@@ -29,7 +29,7 @@ func (m *MemoryStorage) CreateSnapshot(meta *raftpb.SnapshotMetadata) (SnapshotS
 	sink := &memorySink{hold: m, meta: proto.CloneOf(meta)}
 	return sink, m.held(func(d *memoryDisk) error {
 		if len(d.kept) == 0 || meta.GetIndex() <= snapshot.FirstIndex || meta.GetTerm() == 0 || meta.GetConfState() == nil {
-			return fmt.Errorf("raftlock: create snapshot: no log yet, or not a snapshot of one: {%v}", meta)
+			return fmt.Errorf("raftlock: create snapshot: the log is not initialized, or the metadata is invalid: {%v}", meta)
 		}
 		return nil
 	})

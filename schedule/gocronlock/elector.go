@@ -33,7 +33,8 @@ type Elector struct {
 // Run competes for the named lock until ctx ends. It takes the options of client.Lead, and returns
 // its errors. It also logs an error that ends it early, if the client has a logger.
 //
-// Shut the scheduler down before you cancel ctx, so that the next leader's runs do not overlap its own.
+// Shut the scheduler down before you cancel ctx. Otherwise the next leader may start jobs while
+// this instance still runs them.
 func (e *Elector) Run(ctx context.Context, c client.RaftLockClient, name string, opts ...client.HoldOption) error {
 	defer e.decided.Store(true)
 	if c == nil {

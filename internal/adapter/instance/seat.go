@@ -79,7 +79,7 @@ func (in *Instance) followRoster(k *knowledge) error {
 	case ended != nil:
 		return ended
 	case id.Started && id.ClusterID != k.Cluster:
-		return fmt.Errorf("%w: the member in the data directory belongs to a different cluster than this instance", raftlock.ErrWrongCluster)
+		return fmt.Errorf("%w: the data directory has the log of cluster %x, but this instance belongs to cluster %x", raftlock.ErrWrongCluster, id.ClusterID, k.Cluster)
 	case own || k.view.Index <= id.JoinedAt: // an older view cannot know of this seat
 		return nil
 	}

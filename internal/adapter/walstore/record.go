@@ -133,7 +133,7 @@ func field(b []byte, at int, tag byte) (value uint64, next int, err error) {
 		return 0, 0, errCut
 	}
 	if n < 0 || n != protowire.SizeVarint(value) {
-		return 0, 0, errors.New("a number is not well formed")
+		return 0, 0, errors.New("invalid varint in a log record")
 	}
 	return value, at + n, nil
 }

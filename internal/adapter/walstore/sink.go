@@ -39,7 +39,7 @@ func (s *Store) CreateSnapshot(meta *raftpb.SnapshotMetadata) (raftlock.Snapshot
 		return nil, err
 	}
 	if s.mu.files == nil || m.index <= firstIndex || m.term == 0 || meta.GetConfState() == nil {
-		return nil, fmt.Errorf("create snapshot: no log yet, or not a snapshot of one: {%v}", meta)
+		return nil, fmt.Errorf("create snapshot: the log is not initialized, or the metadata is invalid: {%v}", meta)
 	}
 	if err := s.checkOwner(); err != nil { // Commit needs no check: its file would not be in another directory
 		return nil, fmt.Errorf("create snapshot: %w", err)

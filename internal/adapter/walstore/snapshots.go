@@ -49,7 +49,7 @@ func (s *Store) SaveSnapshot(meta *raftpb.SnapshotMetadata) error {
 
 func (s *Store) saveSnapshot(m mark) error {
 	if s.wal == nil {
-		return errors.New("no log yet")
+		return errors.New("the log is not initialized")
 	}
 	if err := s.prepareWrite(); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (s *Store) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.Hard
 
 func (s *Store) installSnapshot(m mark, hard *raftpb.HardState) error {
 	if s.wal == nil {
-		return errors.New("no log yet")
+		return errors.New("the log is not initialized")
 	}
 	if err := s.prepareWrite(); err != nil {
 		return err

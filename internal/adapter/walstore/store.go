@@ -293,7 +293,7 @@ func (s *Store) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 		return nil
 	}
 	if s.wal == nil {
-		return s.final(errors.New("append: no log yet"))
+		return s.final(errors.New("append: the log is not initialized"))
 	}
 	return s.final(guard("append", func() error { return s.append(hard, entries) }))
 }

@@ -302,7 +302,7 @@ func (x *session) take(requests []Request, workers []*worker) ([]*worker, error)
 func (x *session) check(req *Request) error {
 	switch {
 	case req.Kind == cancel && x.cancels == 0:
-		return errors.New("it has more cancels than calls")
+		return errors.New("the client sent more cancellations than calls")
 	case req.Kind == cancel:
 		x.cancels--
 	case req.tag%2 != req.Kind.lane():

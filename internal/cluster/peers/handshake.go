@@ -305,7 +305,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 // may end while it dials. If that member goes on, it warns itself.
 func (p *Peers) missHello(why error, timedOut bool) error {
 	if timedOut {
-		return fmt.Errorf("receive hello: %w", why)
+		return fmt.Errorf("timed out waiting for the peer's handshake: %w", why)
 	}
 	if p.strangerLogLimit.isNew("no hello") {
 		p.life.Logger.Debug("connection closed before the handshake", "reason", why)

@@ -38,5 +38,5 @@ func EachField(b []byte, visit func(protowire.Number, protowire.Type, uint64, []
 
 // UnknownField is the error for a field that this build does not know.
 func UnknownField(where string, num protowire.Number, typ protowire.Type) error {
-	return fmt.Errorf("%w: field %d of type %d in a %s", ErrUnknownFormat, num, typ, where)
+	return fmt.Errorf("%w: unknown field %d (wire type %d) in the %s", ErrUnknownFormat, num, typ, where)
 }

@@ -122,7 +122,7 @@ func checkAppend(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	for _, e := range m.GetEntries() {
 		if e.GetIndex() != index+1 || e.GetTerm() < term || e.GetTerm() > m.GetTerm() {
-			return fmt.Errorf("%w: append of entry %d of term %d after entry %d of term %d", codec.ErrMalformed, e.GetIndex(), e.GetTerm(), index, term)
+			return fmt.Errorf("%w: entry %d (term %d) cannot follow entry %d (term %d)", codec.ErrMalformed, e.GetIndex(), e.GetTerm(), index, term)
 		}
 		index, term = e.GetIndex(), e.GetTerm()
 	}

@@ -44,7 +44,7 @@ func Load(disk storage.Storage, index uint64, table Machine) (*Loaded, error) {
 		return nil, err
 	}
 	if header.Index != index {
-		return nil, fmt.Errorf("%w: snapshot %d says that it is of entry %d", codec.ErrMalformed, index, header.Index)
+		return nil, fmt.Errorf("%w: the snapshot for log index %d has index %d in its header", codec.ErrMalformed, index, header.Index)
 	}
 	return &Loaded{Header: header, Table: table, Size: uint64(file.Size())}, nil
 }

@@ -429,7 +429,7 @@ func (d *demo) fence(ctx context.Context) error {
 	}
 	after := time.Since(asked)
 	if after < ttl {
-		return fmt.Errorf("job-2 was granted the lock %v after job-1 had asked for it for %v", after, ttl)
+		return fmt.Errorf("job-2 got the lock too early: %v after job-1 requested it with a TTL of %v", after, ttl)
 	}
 	if err := d.grown(next.Lock.Version); err != nil {
 		return err

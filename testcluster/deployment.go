@@ -226,9 +226,10 @@ func (d *Deployment) InitExpect(pause time.Duration, instances int) error {
 	return d.running[0].operator().Init(ctx, protocol.InitRequest{Pause: pause, Expect: instances})
 }
 
-// Recover recovers from a lost quorum through this instance, like `raftlock recover --live`. Its
-// arguments correspond to the flags `--pause`, `--empty` and `--gone`. It may be called from any
-// goroutine.
+// Recover recovers from a lost quorum through this instance, like `raftlock recover --live`. The
+// recovered cluster grants no locks for the duration of pause. If no instance has a log, empty lets
+// it continue without the locks and job records. gone lists the instances that are permanently shut
+// down. Recover may be called from any goroutine.
 //
 // The surviving member may lack the latest changes, so the history check does not report their
 // absence as a stale read.

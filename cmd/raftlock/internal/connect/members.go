@@ -293,7 +293,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 
 // noEndpoint is the error if no endpoint is left.
 func (f *failedAttempts) noEndpoint() error {
-	const advice = "with fixed members, check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers); to only list the members, run `raftlock status --cluster`"
+	const advice = "to list the members, run `raftlock status --cluster`; to change fixed members, check that --endpoints has client addresses, not peer addresses; then restart a member with --client-ca or --allow-member-changes (embed.Config.ServeMembers)"
 	if f.closed == len(f.reasons) {
 		return errors.New("the membership API is disabled on all endpoints: " + advice)
 	}

@@ -2,12 +2,15 @@ package grpcclient_test
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	. "github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
@@ -42,6 +45,55 @@ func TestWaitOnTheStreamOfAnOlderMemberCountsAsQueuedForItsOrigin(t *testing.T) 
 		synctest.Wait() // the client's timer ends at the same instant
 		if !from.queued.Load() {
 			t.Error("the origin has not heard that its call waits")
+		}
+	})
+}
+
+// Each call that gets through also costs the member a read and a withdrawal.
+func TestNewClientShedsWaitsThatGetNoAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const offered, gap, deadline = 200, 30 * time.Millisecond, 500 * time.Millisecond
+		f := newFleet(t)
+		member := f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+		c := f.client(nil, n1)
+		var calls sync.WaitGroup
+		for i := range offered {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), deadline)
+				defer cancel()
+				_, _ = Hold(ctx, c, fmt.Sprint("lock-", i))
+			})
+			time.Sleep(gap)
+		}
+		calls.Wait()
+		sent, reads := len(member.acquires()), len(member.heardOf("GetLockInfo"))
+		if sent > offered/5 || reads > 2 {
+			t.Errorf("%d of %d acquires were sent, and %d reads", sent, offered, reads)
+		}
+	})
+}
+
+// The fake member never tells that a wait is queued.
+func TestPatientWaitsOfANewClientDoNotHoldBackOtherCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if r, ok := req.(*pb.AcquireRequest); ok && r.Wait {
+				<-ctx.Done()
+			}
+			return yes(ctx, method, req)
+		})
+		c := f.client(nil, n1)
+		for i := range 300 {
+			go func() { _, _ = Hold(t.Context(), c, fmt.Sprint("held-", i)) }()
+		}
+		synctest.Wait()
+		begun := time.Now()
+		if _, err := c.Acquire(t.Context(), acquireReq()); err != nil || time.Since(begun) > settled {
+			t.Errorf("a free lock took %v: %v", time.Since(begun), err)
 		}
 	})
 }

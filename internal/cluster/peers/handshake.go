@@ -210,6 +210,10 @@ func (p *Peers) logFailure(theirs *bootstrap.Hello, err error) {
 		p.life.Logger.Info("a peer reports that this member was removed", "reason", why)
 		return
 	}
+	if _, ok := errors.AsType[transferError](err); ok {
+		p.life.Logger.Warn("failed to receive a snapshot; if this repeats, check this member's disk and the network", "error", why)
+		return
+	}
 	p.life.Logger.Warn("peer connection rejected or broken", "error", why)
 }
 

@@ -56,13 +56,18 @@ type besieged struct {
 
 func newBesieged(tb testing.TB) *besieged {
 	tb.Helper()
+	return newBesiegedOn(tb, storage.NewMemoryStorage())
+}
+
+func newBesiegedOn(tb testing.TB, disk storage.Storage) *besieged {
+	tb.Helper()
 	b := &besieged{n2: bootstrap.Hello{
 		Protocol: bootstrap.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
 		Identity: storage.Identity{Name: "n2", Incarnation: 7, ClusterName: "c"},
 	}}
 	hello := b.says(bootstrap.Asks)
 	var admitted atomic.Bool
-	n := startMember(tb, storage.NewMemoryStorage(), func(context.Context, string) (Stream, error) {
+	n := startMember(tb, disk, func(context.Context, string) (Stream, error) {
 		if admitted.Load() {
 			return nil, io.ErrClosedPipe
 		}

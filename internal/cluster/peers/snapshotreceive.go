@@ -100,10 +100,15 @@ func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 	err = p.takeOffer(receiver)
 	receiver.end(err)
 	if err != nil {
-		return fmt.Errorf("receive snapshot from %s: %w", theirs.Name, err)
+		return transferError{fmt.Errorf("receive snapshot from %s: %w", theirs.Name, err)}
 	}
 	return nil
 }
+
+// transferError ends a transfer whose offer was accepted. The cause may be this member's disk.
+type transferError struct{ error }
+
+func (e transferError) Unwrap() error { return e.error }
 
 // takeOffer gives an offered snapshot to raft: whole, or its message alone when
 // this member has all of it, which tells the leader.

@@ -164,6 +164,48 @@ func TestSnapshotThatWasOfferedLastIsNotBrokenOff(t *testing.T) {
 	})
 }
 
+// sendSnapshot has n2 send an empty table with the given configuration.
+func (b *besieged) sendSnapshot(t *testing.T, conf snapshot.Conf) snapshot.Header {
+	t.Helper()
+	id := b.node.bootstrap.Identity()
+	header := snapshot.Header{
+		Format: command.NewestFormat, Cluster: id.ClusterID, Index: 77, Term: 5,
+		Conf: conf, Members: *b.node.peers.directory.Load().roster,
+	}
+	var file bytes.Buffer
+	if err := NewTable().View().WriteSnapshot(&file, header); err != nil {
+		t.Fatal(err)
+	}
+	offer, err := (&frame.Offer{Size: uint64(file.Len()), Message: &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: new(b.id), To: new(id.NodeID()), Term: new(header.Term),
+		Snapshot: &raftpb.Snapshot{Metadata: header.Meta()},
+	}}).Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.node.peers.Accept(&recited{frames: b.says(bootstrap.SendsSnapshot, offer, file.Bytes())})
+	return header
+}
+
+// fullDisk has no room for snapshots.
+type fullDisk struct{ *storage.MemoryStorage }
+
+func (fullDisk) CreateSnapshot(*raftpb.SnapshotMetadata) (storage.SnapshotSink, error) {
+	return nil, errors.New("no space left")
+}
+
+// The warning about a peer's connection sends an operator to addresses and secrets.
+func TestSnapshotThatCannotBeStoredIsNotBlamedOnTheConnection(t *testing.T) {
+	b := newBesiegedOn(t, fullDisk{storage.NewMemoryStorage()})
+	b.sendSnapshot(t, snapshot.Conf{Voters: []uint64{b.id, b.node.bootstrap.Identity().NodeID()}})
+	if log := &b.node.log; log.count("check this member's disk") != 1 || log.count("no space left") != 1 || log.count("rejected or broken") != 0 {
+		t.Errorf("the log is %q", log.lines)
+	}
+	if err := b.node.life.Ctx.Err(); err != nil {
+		t.Errorf("the member has ended: %v", err)
+	}
+}
+
 // raft panics on a configuration that it could not have made.
 func TestSnapshotWithAnImpossibleConfigurationIsRefused(t *testing.T) {
 	for name, confOf := range map[string]func(self uint64) snapshot.Conf{
@@ -180,23 +222,7 @@ func TestSnapshotWithAnImpossibleConfigurationIsRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBesieged(t)
-			id := b.node.bootstrap.Identity()
-			header := snapshot.Header{
-				Format: command.NewestFormat, Cluster: id.ClusterID, Index: 77, Term: 5,
-				Conf: confOf(id.NodeID()), Members: *b.node.peers.directory.Load().roster,
-			}
-			var file bytes.Buffer
-			if err := NewTable().View().WriteSnapshot(&file, header); err != nil {
-				t.Fatal(err)
-			}
-			offer, err := (&frame.Offer{Size: uint64(file.Len()), Message: &raftpb.Message{
-				Type: raftpb.MsgSnap.Enum(), From: new(b.id), To: new(id.NodeID()), Term: new(header.Term),
-				Snapshot: &raftpb.Snapshot{Metadata: header.Meta()},
-			}}).Encode()
-			if err != nil {
-				t.Fatal(err)
-			}
-			b.node.peers.Accept(&recited{frames: b.says(bootstrap.SendsSnapshot, offer, file.Bytes())})
+			header := b.sendSnapshot(t, confOf(b.node.bootstrap.Identity().NodeID()))
 			if st, err := loop.LookInOrder(b.node.loop, (*replica.Replica).Status); err != nil || st.Commit >= header.Index {
 				t.Fatalf("the snapshot was taken: %v %.200s", err, b.node.log.panics())
 			}

@@ -127,11 +127,12 @@ func (a *arena) fillDisk() func() {
 }
 
 // endByDisk waits until a member has ended by its disk, and starts it again. A spare
-// writes nothing, so it need not notice.
+// writes nothing, so it need not notice. A member that needs the leader's snapshot writes
+// nothing else. It must report the error, but that one is not fatal: see raftlock.Storage.
 func (a *arena) endByDisk(s *server, detach func()) func() {
 	return func() {
 		a.eventually(s.name+" notices that its disk fails", func() error {
-			if !s.awaitEnd(time.Second) && !a.isSpare(s) {
+			if !s.awaitEnd(time.Second) && !s.failedSnapshot() && !a.isSpare(s) {
 				return errors.New("it still runs")
 			}
 			return nil

@@ -46,6 +46,7 @@ type server struct {
 	cmd     *exec.Cmd
 	gone    chan struct{} // closed when cmd has ended
 	ready   chan struct{} // closed when cmd serves
+	said    *tail         // by cmd
 	failure error         // of cmd, when it has ended
 	// may are errors that the process may end with.
 	may []string
@@ -70,7 +71,7 @@ func (s *server) start() error {
 	}
 	gone, ready := make(chan struct{}), make(chan struct{})
 	s.mu.Lock()
-	s.cmd, s.gone, s.ready, s.killed, s.may, s.failure = cmd, gone, ready, false, nil, nil
+	s.cmd, s.gone, s.ready, s.said, s.killed, s.may, s.failure = cmd, gone, ready, &tail, false, nil, nil
 	s.mu.Unlock()
 	go s.attend(cmd, out, &tail, gone, ready)
 	return nil
@@ -124,6 +125,19 @@ func (s *server) mayEnd(with ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.may = with
+}
+
+// failedSnapshot reports whether the process has logged that it could not store the leader's
+// snapshot, with one of the errors that it may end with.
+func (s *server) failedSnapshot() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for line := range strings.Lines(s.said.String()) {
+		if strings.Contains(line, "failed to receive a snapshot") && contains(s.may, line) {
+			return true
+		}
+	}
+	return false
 }
 
 // kill ends the process as a crash does.

@@ -35,8 +35,7 @@ func (p *Place) IsOverloaded() bool {
 	g, now := p.gate, p.gate.clock.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l := &g.mu.limit
-	many := g.mu.taken >= minLimit && (l.base == 0 || float64(g.mu.taken) > l.share()) // only an answer tells the share
+	many := float64(g.mu.taken) > max(g.mu.limit.share(), minLimit-1)
 	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && many
 }
 

@@ -30,7 +30,7 @@ type endpoint struct {
 	health      health
 	named       atomic.Pointer[string] // the leader in its last answer that named one
 	proxied     atomic.Bool            // see proxyLimit
-	tellsQueued atomic.Bool            // see exchange.queuedAfter
+	tellsQueued atomic.Bool            // see queuedAfter
 
 	waits atomic.Int32 // the attempts that may keep a place on the first connection for long
 

@@ -68,7 +68,7 @@ func (x *exchange) askForQueueNews(ctx context.Context) (_ context.Context, end 
 		return ctx, func() {}
 	}
 	place := x.place
-	untold := x.Clock.AfterFunc(x.queuedAfter(ctx), func() {
+	untold := x.Clock.AfterFunc(x.at.queuedAfter(), func() {
 		place.Skip()
 		n.tell() // a client that this instance calls for has no such timer on its stream
 	})
@@ -82,12 +82,8 @@ func (x *exchange) askForQueueNews(ctx context.Context) (_ context.Context, end 
 
 // queuedAfter is when a unary wait without an answer counts as queued. Even if the member tells
 // that, a proxy may hold its header back.
-//
-// A client without any answer does not know whether the member tells. Its short calls keep their
-// places, because the gate can learn of an overload only from their timeouts.
-func (x *exchange) queuedAfter(ctx context.Context) time.Duration {
-	left, limited := x.Clock.Left(ctx)
-	if x.at.tellsQueued.Load() || limited && left < suspectAfter && x.place != nil && x.place.AnswerTime() == 0 {
+func (e *endpoint) queuedAfter() time.Duration {
+	if e.tellsQueued.Load() {
 		return suspectAfter
 	}
 	return retry.QueuedAfter

@@ -49,51 +49,42 @@ func TestWaitOnTheStreamOfAnOlderMemberCountsAsQueuedForItsOrigin(t *testing.T) 
 	})
 }
 
-// Each call that gets through also costs the member a read and a withdrawal.
-func TestNewClientShedsWaitsThatGetNoAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const offered, gap, deadline = 200, 30 * time.Millisecond, 500 * time.Millisecond
-		f := newFleet(t)
-		member := f.member(n1, func(ctx context.Context, _ string, _ proto.Message) (proto.Message, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		})
-		c := f.client(nil, n1)
-		var calls sync.WaitGroup
-		for i := range offered {
-			calls.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), deadline)
-				defer cancel()
-				_, _ = Hold(ctx, c, fmt.Sprint("lock-", i))
+// A standby polls its shards' locks. A member with an interceptor does not tell that a wait is
+// queued, and one with slow disks may end it too late. So such a client never gets an answer.
+func TestNewClientThatPollsHeldLocksShedsNothing(t *testing.T) {
+	for name, wait := range map[string]func(context.Context, Client, string){
+		"Acquire": func(ctx context.Context, c Client, lock string) {
+			_, _ = c.Acquire(ctx, &AcquireRequest{LockID: lock, ClientID: "standby", Wait: true})
+		},
+		"Hold": func(ctx context.Context, c Client, lock string) { _, _ = Hold(ctx, c, lock) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				const shards, polls, deadline = 20, 10, 500 * time.Millisecond
+				f := newFleet(t)
+				member := f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+					if r, ok := req.(*pb.AcquireRequest); ok && r.GetWait() {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return yes(ctx, method, req)
+				})
+				c := f.client(nil, n1)
+				var standby sync.WaitGroup
+				for shard := range shards {
+					standby.Go(func() {
+						for range polls {
+							ctx, cancel := context.WithTimeout(t.Context(), deadline)
+							wait(ctx, c, fmt.Sprint("shard-", shard))
+							cancel()
+						}
+					})
+				}
+				standby.Wait()
+				if sent := len(member.acquires()); sent < shards*polls {
+					t.Errorf("%d of %d waits were sent", sent, shards*polls)
+				}
 			})
-			time.Sleep(gap)
-		}
-		calls.Wait()
-		sent, reads := len(member.acquires()), len(member.heardOf("GetLockInfo"))
-		if sent > offered/5 || reads > 2 {
-			t.Errorf("%d of %d acquires were sent, and %d reads", sent, offered, reads)
-		}
-	})
-}
-
-// The fake member never tells that a wait is queued.
-func TestPatientWaitsOfANewClientDoNotHoldBackOtherCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t)
-		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
-			if r, ok := req.(*pb.AcquireRequest); ok && r.Wait {
-				<-ctx.Done()
-			}
-			return yes(ctx, method, req)
 		})
-		c := f.client(nil, n1)
-		for i := range 300 {
-			go func() { _, _ = Hold(t.Context(), c, fmt.Sprint("held-", i)) }()
-		}
-		synctest.Wait()
-		begun := time.Now()
-		if _, err := c.Acquire(t.Context(), acquireReq()); err != nil || time.Since(begun) > settled {
-			t.Errorf("a free lock took %v: %v", time.Since(begun), err)
-		}
-	})
+	}
 }

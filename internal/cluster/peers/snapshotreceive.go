@@ -93,7 +93,7 @@ func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 		return err // before it breaks off what the present leader sends
 	}
 	if err := p.incoming.take(ctx, stream); err != nil {
-		return err
+		return transferError{err}
 	}
 	defer p.incoming.release()
 	receiver := &snapshotReceiver{stream: stream, offer: &offer, progress: func() { patience.Reset(replica.TransferPatience) }}
@@ -105,7 +105,7 @@ func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
 	return nil
 }
 
-// transferError ends a transfer whose offer was accepted. The cause may be this member's disk.
+// transferError ends a transfer whose offer was valid. The cause may be this member's disk.
 type transferError struct{ error }
 
 func (e transferError) Unwrap() error { return e.error }
@@ -142,9 +142,9 @@ func (p *Peers) checkOffer(m *raftpb.Message) error {
 	case m.GetTerm() < st.Term:
 		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
 	case st.Installing && index > st.Commit:
-		return bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")
+		return transferError{bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")}
 	case st.DiskHangs && index > st.Commit:
-		return bootstrap.Refused("a write to the log has stalled: check this member's disk")
+		return transferError{bootstrap.Refused("a write to the log has stalled: check this member's disk")}
 	}
 	return nil
 }

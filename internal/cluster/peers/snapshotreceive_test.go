@@ -165,11 +165,11 @@ func TestSnapshotThatWasOfferedLastIsNotBrokenOff(t *testing.T) {
 }
 
 // sendSnapshot has n2 send an empty table with the given configuration.
-func (b *besieged) sendSnapshot(t *testing.T, conf snapshot.Conf) snapshot.Header {
+func (b *besieged) sendSnapshot(t *testing.T, index uint64, conf snapshot.Conf) snapshot.Header {
 	t.Helper()
 	id := b.node.bootstrap.Identity()
 	header := snapshot.Header{
-		Format: command.NewestFormat, Cluster: id.ClusterID, Index: 77, Term: 5,
+		Format: command.NewestFormat, Cluster: id.ClusterID, Index: index, Term: 5,
 		Conf: conf, Members: *b.node.peers.directory.Load().roster,
 	}
 	var file bytes.Buffer
@@ -194,15 +194,40 @@ func (fullDisk) CreateSnapshot(*raftpb.SnapshotMetadata) (storage.SnapshotSink, 
 	return nil, errors.New("no space left")
 }
 
+// stalledDisk installs no snapshot until it is mended.
+type stalledDisk struct {
+	*storage.MemoryStorage
+	mended chan struct{}
+}
+
+func (d stalledDisk) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.HardState) error {
+	<-d.mended
+	return d.MemoryStorage.InstallSnapshot(meta, hard)
+}
+
 // The warning about a peer's connection sends an operator to addresses and secrets.
 func TestSnapshotThatCannotBeStoredIsNotBlamedOnTheConnection(t *testing.T) {
-	b := newBesiegedOn(t, fullDisk{storage.NewMemoryStorage()})
-	b.sendSnapshot(t, snapshot.Conf{Voters: []uint64{b.id, b.node.bootstrap.Identity().NodeID()}})
-	if log := &b.node.log; log.count("check this member's disk") != 1 || log.count("no space left") != 1 || log.count("rejected or broken") != 0 {
-		t.Errorf("the log is %q", log.lines)
-	}
-	if err := b.node.life.Ctx.Err(); err != nil {
-		t.Errorf("the member has ended: %v", err)
+	for cause, diskOf := range map[string]func(mended chan struct{}) storage.Storage{
+		"no space left":     func(chan struct{}) storage.Storage { return fullDisk{storage.NewMemoryStorage()} },
+		"not installed yet": func(mended chan struct{}) storage.Storage { return stalledDisk{storage.NewMemoryStorage(), mended} },
+	} {
+		t.Run(cause, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				mended := make(chan struct{})
+				defer close(mended)
+				b := newBesiegedOn(t, diskOf(mended))
+				for _, index := range []uint64{77, 99} {
+					b.sendSnapshot(t, index, snapshot.Conf{Voters: []uint64{b.id, b.node.bootstrap.Identity().NodeID()}})
+					synctest.Wait()
+				}
+				if log := &b.node.log; log.count("failed to receive a snapshot") != 1 || log.count(cause) != 1 || log.count("rejected or broken") != 0 {
+					t.Errorf("the log is %q", log.lines)
+				}
+				if err := b.node.life.Ctx.Err(); err != nil {
+					t.Errorf("the member has ended: %v", err)
+				}
+			})
+		})
 	}
 }
 
@@ -222,7 +247,7 @@ func TestSnapshotWithAnImpossibleConfigurationIsRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBesieged(t)
-			header := b.sendSnapshot(t, confOf(b.node.bootstrap.Identity().NodeID()))
+			header := b.sendSnapshot(t, 77, confOf(b.node.bootstrap.Identity().NodeID()))
 			if st, err := loop.LookInOrder(b.node.loop, (*replica.Replica).Status); err != nil || st.Commit >= header.Index {
 				t.Fatalf("the snapshot was taken: %v %.200s", err, b.node.log.panics())
 			}

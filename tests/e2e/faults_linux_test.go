@@ -127,7 +127,7 @@ func (a *arena) fillDisk() func() {
 }
 
 // endByDisk waits until a member has ended by its disk, and starts it again. A spare
-// writes nothing, so it need not notice. A member that needs the leader's snapshot writes
+// writes nothing, so it need not notice. A member that needs the leader's snapshot may write
 // nothing else. It must report the error, but that one is not fatal: see raftlock.Storage.
 func (a *arena) endByDisk(s *server, detach func()) func() {
 	return func() {

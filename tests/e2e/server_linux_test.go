@@ -128,16 +128,18 @@ func (s *server) mayEnd(with ...string) {
 }
 
 // failedSnapshot reports whether the process has logged that it could not store the leader's
-// snapshot, with one of the errors that it may end with.
-func (s *server) failedSnapshot() bool {
+// snapshot, with one of the errors that it may end with, and has not received one since.
+func (s *server) failedSnapshot() (failed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for line := range strings.Lines(s.said.String()) {
 		if strings.Contains(line, "failed to receive a snapshot") && contains(s.may, line) {
-			return true
+			failed = true
+		} else if strings.Contains(line, "snapshot received") {
+			failed = false
 		}
 	}
-	return false
+	return failed
 }
 
 // kill ends the process as a crash does.

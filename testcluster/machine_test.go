@@ -492,3 +492,22 @@ func TestEndsOfHoldersGoByTheClientsClock(t *testing.T) {
 		}
 	})
 }
+
+// The member ends the call at its deadline. The caller learns that only after the pause.
+func TestDeadlineThatPassesInAPauseIsNoCancellation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		if _, err := c.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "holder"}); err != nil {
+			t.Fatal(err)
+		}
+		waiter := c.Client()
+		time.AfterFunc(time.Second, waiter.Pause)
+		time.AfterFunc(3*time.Second, waiter.Resume)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err := waiter.Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "waiter", Wait: true})
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+			t.Errorf("the wait ends with %v", err)
+		}
+	})
+}

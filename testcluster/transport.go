@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
@@ -147,7 +148,8 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 			return answer[T]{lost: c.hears(ctx, l)}
 		case <-hangUp:
 			if deadline, ok := ctx.Deadline(); ok { // the member knows it, even if a pause keeps the caller from hanging up
-				defer time.AfterFunc(max(time.Until(deadline), 0)+retry.QueuedAfter, t.lose).Stop()
+				expire := func() { t.end(ctx.Err(), callctx.ErrConnectionLost) }
+				defer time.AfterFunc(max(time.Until(deadline), 0)+retry.QueuedAfter, expire).Stop()
 			}
 			c.machine.stand()
 			hangUp = nil

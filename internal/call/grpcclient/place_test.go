@@ -88,3 +88,25 @@ func TestNewClientThatPollsHeldLocksShedsNothing(t *testing.T) {
 		})
 	}
 }
+
+// The fake member never tells that a wait is queued.
+func TestPatientWaitsOfANewClientDoNotHoldBackOtherCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.member(n1, func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+			if r, ok := req.(*pb.AcquireRequest); ok && r.Wait {
+				<-ctx.Done()
+			}
+			return yes(ctx, method, req)
+		})
+		c := f.client(nil, n1)
+		for i := range 300 {
+			go func() { _, _ = Hold(t.Context(), c, fmt.Sprint("held-", i)) }()
+		}
+		synctest.Wait()
+		begun := time.Now()
+		if _, err := c.Acquire(t.Context(), acquireReq()); err != nil || time.Since(begun) > settled {
+			t.Errorf("a free lock took %v: %v", time.Since(begun), err)
+		}
+	})
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/logname"
@@ -87,6 +88,15 @@ type Config struct {
 	// half of LeaveTimeout if that is set, it leaves the cluster anyway, unless it is the last
 	// voter. Instances with persistent storage are preferred as voters.
 	Ephemeral bool
+	// Arbiter lets a cluster without persistent storage bootstrap and recover by itself, without
+	// `raftlock init` or `raftlock recover`. It requires Ephemeral. Use [arbiter.SQL] or
+	// [arbiter.Kubernetes], with the same record on all instances. Lock calls do not go through
+	// the arbiter, but they stop if it is unavailable for longer than ArbiterGrace.
+	Arbiter arbiter.Store
+	// ArbiterGrace is how long the cluster keeps serving without its arbiter. It is also how long
+	// new instances wait before they replace a cluster that has lost its quorum. The default is one
+	// minute, and the range is 10 s to 24 h. The leader's value applies.
+	ArbiterGrace time.Duration
 	// Zone is this instance's failure domain, such as an availability zone. Voters are spread
 	// across zones.
 	Zone string
@@ -107,7 +117,8 @@ type Config struct {
 	AutoInit bool
 	// InitPause is the recovery pause after an automatic bootstrap, and is required with AutoInit.
 	// The new cluster grants no locks for this long, because the holders of a previous cluster may
-	// still be working. Set it to the longest TTL that your programs use.
+	// still be working. Set it to the longest TTL that your programs use. With an Arbiter it is
+	// optional, and applies only if the arbiter has no record.
 	InitPause time.Duration
 
 	// --- With InitialCluster ---

@@ -65,6 +65,44 @@ type Instance struct {
 	FailureTolerance int
 	// TwoClusters reports a split brain: the addresses in Join belong to two different clusters.
 	TwoClusters bool
+	// Arbiter is nil without embed.Config.Arbiter.
+	Arbiter *Arbiter
+}
+
+// Arbiter describes an instance's contact with its arbiter.
+type Arbiter struct {
+	// Grace is the length of a full mandate.
+	Grace time.Duration
+	// MandateLeft is how long this instance may still lead if the arbiter stays unavailable. It is 0
+	// on a non-member, which needs no mandate.
+	MandateLeft time.Duration
+	// FailingFor is how long this instance has been unable to use the arbiter, and Error says why.
+	// They are 0 and "" while the arbiter works.
+	FailingFor time.Duration
+	Error      string
+	// Paired reports that the cluster has two voters, and either can go on if the other fails.
+	Paired bool
+	// Off reports that a voter lacks the arbiter, so the cluster does not heal by itself.
+	Off bool
+	// RecordsLeftOut is how many records of jobs and of Once do not fit into the arbiter's copy.
+	RecordsLeftOut int
+	// LastTakeover is how the cluster's current generation began. Its Reason is "" if that is not known.
+	LastTakeover Takeover
+}
+
+// Takeover describes how an arbiter has let an instance start the cluster, or start it again.
+type Takeover struct {
+	// Reason is "bootstrap" for a new cluster, "closed" after a graceful stop of the last voter,
+	// "pair" if one of two voters went on alone, or "abandoned" if no voter renewed the record for
+	// the grace period.
+	Reason string
+	// Instance is the name of the instance that took over, and At is the time by its clock.
+	Instance string
+	At       time.Time
+	// Pause is the recovery pause that followed.
+	Pause time.Duration
+	// Lost says in words what the takeover may have lost. It is "" if it lost nothing.
+	Lost string
 }
 
 // Change identifies a kind of membership change, such as the action "remove" with the reason

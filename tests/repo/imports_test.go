@@ -9,7 +9,7 @@ import (
 // layers lists the directories of the module from the bottom up. A directory includes
 // all packages below it, and "" is the root package alone.
 var layers = [][]string{
-	{"internal/base", "pb", "metrics", "fence", "pace"},
+	{"internal/base", "pb", "metrics", "fence", "pace", "arbiter"},
 	{"internal/call"},
 	{"internal/model", "storage"},
 	{"internal/consensus"},

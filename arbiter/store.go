@@ -1,0 +1,34 @@
+package arbiter
+
+import (
+	"context"
+	"errors"
+)
+
+// MaxRecordBytes is the size of the largest record that a [Store] must accept.
+const MaxRecordBytes = 96 << 10
+
+// ErrConflict is returned by [Store.Swap] if the record no longer has the expected version. The
+// caller loads it again.
+var ErrConflict = errors.New("the arbiter's record has changed")
+
+// A Store holds the one record of a cluster. All instances of the cluster must use the same record,
+// and no other cluster may use it.
+//
+// The methods may be called concurrently, and must return soon after ctx ends. If a Store is also
+// an [io.Closer], a member calls Close when it ends, to free what the Store has reserved. The Store
+// must still work after that, because several members may share it.
+type Store interface {
+	// Load returns the record and its version, as of the latest Swap that has succeeded. It must
+	// not read from a cache or a replica. If there is no record, it returns nil, "" and no error.
+	Load(ctx context.Context) (record []byte, version string, err error)
+
+	// Swap atomically and durably replaces the record, if that still has the given version. The
+	// version "" creates a record that does not exist. Otherwise, Swap changes nothing and returns
+	// an error that matches [ErrConflict]. After any other error the outcome is unknown, and the
+	// write may still take effect later, under the same condition.
+	//
+	// The record is UTF-8 text without NUL. It is never empty, and differs from all earlier ones.
+	// Each Swap gives the record a version that it has never had, even before a deletion.
+	Swap(ctx context.Context, version string, record []byte) error
+}

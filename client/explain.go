@@ -78,6 +78,8 @@ func (end waitEnd) reason(err error) string {
 		return "shared locks need a newer build on all members; upgrade or start " + details["upgrade"]
 	case details["recovery"] != "":
 		return "the cluster was recovered or is new, and grants nothing for another " + details["recovery"]
+	case details["recorded_ttl"] != "":
+		return "the arbiter is unavailable, and must record a TTL above " + details["recorded_ttl"] + " before its first use"
 	case errors.Is(err, ErrRateLimit): // also if it was repeated until the deadline
 		return reasonOf(err)
 	case errors.Is(err, ErrOverloaded):

@@ -59,6 +59,16 @@ func Paused(left time.Duration) *Failure {
 	return f
 }
 
+// DetailRecordedTTL is the key of the detail that has the longest TTL in UnrecordedTTL.
+const DetailRecordedTTL = "recorded_ttl"
+
+// UnrecordedTTL refuses a call whose TTL is longer than the arbiter knows of.
+func UnrecordedTTL(recorded time.Duration) *Failure {
+	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the arbiter is unavailable, and must record a TTL above %v before its first use", recorded)
+	f.Details[DetailRecordedTTL] = recorded.String()
+	return f
+}
+
 // Why a membership request is refused. It stands in the details, under DetailChange.
 const (
 	DetailChange = "change"

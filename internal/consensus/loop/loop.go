@@ -67,6 +67,8 @@ type Loop struct {
 
 	allowance atomic.Int64
 
+	askArbiter func()
+
 	// What belongs to the goroutine of run.
 	log      *raft.MemoryStorage
 	appender *raftlog.Appender
@@ -102,10 +104,13 @@ func New(cfg Config) *Loop {
 	return l
 }
 
+// RequireMandate sets replica.Config.AskArbiter. Call it before Run.
+func (l *Loop) RequireMandate(ask func()) { l.askArbiter = ask }
+
 // Run makes a replica and drives it until the member is to end. It returns nil, or the
 // error that ends the member. Call it once.
 func (l *Loop) Run(cfg replica.Config, peers Network) error {
-	cfg.Ended = l.life.Ctx.Done()
+	cfg.Ended, cfg.AskArbiter = l.life.Ctx.Done(), l.askArbiter
 	r, err := replica.New(cfg)
 	if err != nil {
 		return err
@@ -210,6 +215,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		if mark, slept := clock.CountSleep(awake); slept > 0 { // after take: no call of this turn was sent later
 			awake = mark
 			l.slept.Add(int64(slept))
+			r.Slept(slept)
 			r.MissedTime()
 		}
 		for range ticks.Due(now) {

@@ -90,7 +90,7 @@ func (r *Replica) proposeBatch() {
 	r.leader.label(b)
 	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes.For(&b.entry), r.now.UnixMicro()
 	if b.entry.First {
-		b.entry.Floor = b.entry.Wall
+		b.entry.Floor = r.tokenFloor(b.entry.Wall)
 	}
 	if err := r.raw.Propose(r.proposals.encode(b)); err != nil {
 		if !errors.Is(err, raft.ErrProposalDropped) {

@@ -31,7 +31,7 @@
 //     knows. After a power cut during a change of members, nobody could be elected otherwise. We
 //     assume that raft checks index and term, commits, and drops the supposed leader at ForgetLeader.
 //   - resign: a MsgHeartbeatResp of the next term makes our own leader step down. We assume that
-//     raft becomes a follower at a peer's answer of a higher term.
+//     raft becomes a follower at an answer of a higher term, also if the only voter sends it to itself.
 //   - tellTerm: a member with a hung disk deposes an outdated leader with a MsgHeartbeatResp. We
 //     assume that raft takes no promise from it, so the term need not be on disk.
 //   - Pulse: during a long turn, another goroutine sends a leader's MsgHeartbeat, or a follower's

@@ -115,6 +115,14 @@ func (r *Replica) campaignFirst() {
 	}
 }
 
+// campaignAlone spares the only voter its election timeout.
+func (r *Replica) campaignAlone() {
+	if voters, _ := r.voters(); voters == 1 && r.mayLead() {
+		_ = r.raw.Campaign() // nobody else can lead; refused if this member is no voter
+		r.refresh()
+	}
+}
+
 // voters counts all voters, and those that are connected. This member counts as connected.
 func (r *Replica) voters() (all, reached int) {
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) {
@@ -187,7 +195,7 @@ func (r *Replica) takesOver(m *raftpb.Message) bool {
 		r.takeOver = m // the next tick may find that the disk answers again
 		return false   // it would lead without a disk
 	}
-	if r.retired() {
+	if r.retired() || !r.mayLead() {
 		return false // it would hand back before it serves, and be asked again
 	}
 	if m.GetFrom() == r.lead {

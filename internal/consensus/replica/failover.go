@@ -56,7 +56,7 @@ func (r *Replica) campaignEarly() {
 		*e = earlyCampaign{}
 	case !r.now.Before(e.next):
 		e.next = r.now.Add(e.every)
-		if !r.disk.hangs && !r.letsOthersGoFirst() {
+		if !r.disk.hangs && r.mayLead() && !r.letsOthersGoFirst() {
 			_ = r.raw.Campaign() // refused if this member may not lead; then another one will
 			r.refresh()
 		}

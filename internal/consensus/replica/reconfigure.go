@@ -134,6 +134,9 @@ func (r *Replica) untested(c *Call) map[uint64]bool {
 
 // proposeChange puts a change into the log. asker is nil if nobody asked for it.
 func (r *Replica) proposeChange(next *membership.Change, asker *Call) bool {
+	if !r.mayChangeVoters(next) {
+		return false
+	}
 	if err := r.raw.ProposeConfChange(next.ConfChange()); err != nil {
 		if !errors.Is(err, raft.ErrProposalDropped) {
 			r.cfg.Logger.Warn("failed to propose a membership change", "error", err)

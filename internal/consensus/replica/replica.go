@@ -51,6 +51,8 @@ type Config struct {
 	Watchers       Watchers          // may be nil
 	Recorder       *observe.Recorder // may be nil
 	Ended          <-chan struct{}   // closed when the member is to end; may be nil
+	// AskArbiter is nil without an arbiter. It asks for a Review and a new Mandate, and must not block.
+	AskArbiter func()
 }
 
 // ErrEnded says that Advance has left committed entries unapplied, because Config.Ended is closed.
@@ -116,6 +118,8 @@ type Replica struct {
 	leader leadership
 	early  earlyCampaign
 
+	mandate mandate
+
 	succession succession
 
 	links     links
@@ -176,10 +180,7 @@ func New(cfg Config) (*Replica, error) {
 	}
 	r.refresh()
 	r.snapshots.policy.replay = r.commit
-	if voters, _ := r.voters(); voters == 1 {
-		_ = raw.Campaign() // nobody else can lead; refused if this member is no voter
-		r.refresh()
-	}
+	r.campaignAlone()
 	return r, nil
 }
 
@@ -249,7 +250,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()
-	if r.leads() || !r.pausesElection() && !r.disk.hangs { // without a disk it must not campaign
+	if r.leads() || !r.pausesElection() && !r.disk.hangs && r.mayLead() { // without a disk or a mandate it must not campaign
 		r.raw.Tick()
 	}
 	r.refresh()
@@ -340,6 +341,7 @@ func (r *Replica) Advance(emit func(*Output)) error {
 	if r.endTick != 0 && r.ticks >= r.endTick {
 		return r.endErr
 	}
+	r.enforceMandate()
 	if r.leader.serving() && !r.holdsBack() { // not in Begin: a renewal may have waited for this turn
 		r.clock.heard()
 	}

@@ -55,6 +55,8 @@ func (r *Replica) enqueue(c *Call) {
 	case r.isPaused(c):
 		left, _ := r.Pause()
 		r.answer(c, Reply{Failure: failure.Paused(left)})
+	case r.exceedsMandate(c):
+		r.awaitArbiter(c)
 	case c.Cmd.Share.IsSet() && !r.takesShares():
 		r.refuseShare(c)
 	case r.waiters.refuses(c, r.cfg.Limits.Pending):

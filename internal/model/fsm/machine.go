@@ -106,6 +106,8 @@ type View interface {
 	Describe(lock command.Lock) Listed
 	// DescribePart is Describe with only the clients that shown accepts. nil accepts all.
 	DescribePart(lock command.Lock, shown func(client string) bool) Listed
+	// Survey visits all grants and waiters. isRecord chooses the exclusive grants that are records.
+	Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) Survey
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
 	WriteSnapshot(w io.Writer, h snapshot.Header) error
 }

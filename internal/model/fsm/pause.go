@@ -14,9 +14,17 @@ const (
 
 // Pause takes PauseLock in the first table of such a cluster. wall is the clock in µs.
 func Pause(table Machine, format command.Format, d command.Span, wall int64) {
+	applyUnbounded(table, &command.Entry{
+		Format: format, Wall: wall, Commands: []command.Command{{Kind: command.Acquire, Lock: PauseLock, Client: "recovery", TTL: d}},
+	})
+}
+
+// applyUnbounded applies an entry at the table's own time, without limits.
+func applyUnbounded(table Machine, e *command.Entry) {
 	const unbounded = 1<<63 - 1
-	table.ApplyEach(&command.Entry{
-		Format: format, Stamp: table.Now(), Wall: wall, Bounds: command.Bounds{Locks: unbounded, Bytes: unbounded},
-		Commands: []command.Command{{Kind: command.Acquire, Lock: PauseLock, Client: "recovery", TTL: d, Arrival: table.Now()}},
-	}, nil)
+	e.Stamp, e.Bounds = table.Now(), command.Bounds{Locks: unbounded, Bytes: unbounded}
+	for i := range e.Commands {
+		e.Commands[i].Arrival = e.Stamp
+	}
+	table.ApplyEach(e, nil)
 }

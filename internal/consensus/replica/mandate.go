@@ -1,0 +1,189 @@
+package replica
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/model/membership"
+)
+
+// With an arbiter, a member leads only under a mandate. Without one, it steps down and does not
+// campaign. So the rest of the code, and all clients, just see a cluster without a leader.
+// autopilot/arbiter.go has the rules that make this safe.
+
+// arbiterPatience is how long calls wait for the arbiter to record their TTL. Later ones are refused at once.
+const arbiterPatience = 2 * time.Second
+
+// Mandate is what one renewal of the arbiter's record allows. The zero value allows nothing.
+type Mandate struct {
+	Left   time.Duration // from this turn on
+	TTL    time.Duration // the longest that a call may ask for
+	Tokens int64         // the highest floor of a new term
+	// Term and Roster allow one leader to change the voters of one roster. See mayChangeVoters.
+	Term, Roster uint64
+}
+
+type mandate struct {
+	Mandate
+	until time.Time
+
+	asked       time.Duration // the longest TTL since the last Review
+	waitsSince  time.Time     // when a call first had to wait for the next mandate
+	wantsChange bool          // a change of the voters has had to wait since then
+}
+
+// Review is what a leader tells the arbiter. Leads is false if the member does not serve as one.
+type Review struct {
+	Leads       bool
+	Term, Index uint64
+	Roster      *membership.Roster
+	Table       fsm.View
+	Now         command.Time
+	// Asked is the longest TTL of the calls since the last review, and of those that are not applied yet.
+	Asked time.Duration
+	// Pair names the two voters if each has all committed entries. They stay the voters until a
+	// Mandate allows a change.
+	Pair [2]uint64
+}
+
+// SetMandate replaces the mandate.
+func (r *Replica) SetMandate(m Mandate) {
+	r.mandate.Mandate, r.mandate.until, r.mandate.waitsSince = m, r.now.Add(m.Left), time.Time{}
+	r.changes.dirty = true
+	if r.lead == 0 && r.role == raft.StateFollower {
+		r.campaignAlone()
+	}
+	r.retryHeld()
+}
+
+// Slept shortens the mandate by the time that the machine was suspended.
+func (r *Replica) Slept(d time.Duration) { r.mandate.until = r.mandate.until.Add(-d) }
+
+// mayLead is true if there is no arbiter.
+func (r *Replica) mayLead() bool { return r.cfg.AskArbiter == nil || r.now.Before(r.mandate.until) }
+
+// enforceMandate comes before a turn proposes or answers anything.
+func (r *Replica) enforceMandate() {
+	if r.mayLead() {
+		return
+	}
+	if r.refresh(); r.leads() {
+		r.resign(r.cfg.Self)
+	}
+}
+
+// tokenFloor keeps a leader's wall clock from lifting the tokens above what the arbiter knows.
+func (r *Replica) tokenFloor(wall int64) int64 {
+	if r.cfg.AskArbiter == nil {
+		return wall
+	}
+	return min(wall, r.mandate.Tokens)
+}
+
+// exceedsMandate reports whether the arbiter must record the call's TTL first. It notes that TTL for the next review.
+func (r *Replica) exceedsMandate(c *Call) bool {
+	if r.cfg.AskArbiter == nil {
+		return false
+	}
+	ttl := r.leaseOf(&c.Cmd)
+	r.mandate.asked = max(r.mandate.asked, ttl)
+	return ttl > r.mandate.TTL
+}
+
+func (r *Replica) awaitArbiter(c *Call) {
+	r.cfg.AskArbiter()
+	if r.mandate.waitsSince.IsZero() {
+		r.mandate.waitsSince = r.now
+	}
+	if r.now.Sub(r.mandate.waitsSince) < arbiterPatience {
+		r.intake.hold(c)
+		return
+	}
+	r.answer(c, Reply{Failure: failure.UnrecordedTTL(r.mandate.TTL)})
+}
+
+// leaseOf is how long a holder could rely on the command's result. Nobody relies on a record.
+func (r *Replica) leaseOf(c *command.Command) time.Duration {
+	switch c.Kind {
+	case command.Acquire:
+		if !c.Share.IsSet() && IsRecord(c.Lock, c.Client, c.Metadata) {
+			return 0
+		}
+	case command.Renew:
+		if strings.HasSuffix(c.Lock, input.DoneSuffix) { // Once tests its period with a token that it has never had
+			if lock := r.table.Peek(c.Lock); !lock.Held() || IsRecord(lock.ID, lock.Owner, lock.Metadata) {
+				return 0
+			}
+		}
+	case command.Enqueue:
+	default:
+		return 0
+	}
+	return cmp.Or(time.Duration(c.TTL), r.cfg.Limits.DefaultTTL)
+}
+
+// IsRecord reports whether a grant stores the state of a job, or a success of client.Once.
+func IsRecord(lock, owner string, m command.Metadata) bool {
+	return strings.HasSuffix(lock, input.DoneSuffix) &&
+		(input.IsJobOwner(owner) || slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == input.UntilKey }))
+}
+
+// mayChangeVoters holds back the changes that could make the arbiter's record wrong: one of a pair
+// may go on alone, and a new voter may lack the arbiter. The leader first writes the record, which
+// also voids all writes that are still on their way.
+func (r *Replica) mayChangeVoters(c *membership.Change) bool {
+	m := r.roster.Find(c.Name)
+	matters := c.Kind == membership.Promote || m != nil && m.Voter && r.roster.Voters() == 2
+	if r.cfg.AskArbiter == nil || !matters || r.mandate.Term == r.term && r.mandate.Roster == r.roster.Index {
+		return true
+	}
+	r.mandate.wantsChange = true
+	r.cfg.AskArbiter()
+	return false
+}
+
+// Review describes the leader. If it names a pair, it takes back the permission to change the voters.
+func (r *Replica) Review() Review {
+	if !r.leader.serving() {
+		return Review{}
+	}
+	v := Review{Leads: true, Term: r.term, Index: r.applied, Roster: r.roster, Table: r.table.View(), Now: r.clock.now(), Asked: r.mandate.asked}
+	for _, c := range slices.Concat(r.proposals.first, r.proposals.claims, r.proposals.queue) {
+		v.Asked = max(v.Asked, r.leaseOf(&c.Cmd))
+	}
+	for _, b := range r.proposals.flight {
+		for i := range b.entry.Commands {
+			v.Asked = max(v.Asked, r.leaseOf(&b.entry.Commands[i]))
+		}
+	}
+	if v.Pair = r.pair(); v.Pair != [2]uint64{} {
+		r.mandate.Term = 0
+	}
+	r.mandate.asked, r.mandate.wantsChange = 0, false
+	return v
+}
+
+func (r *Replica) pair() (none [2]uint64) {
+	if r.roster.Voters() != 2 || r.mandate.wantsChange || r.changes.flight != nil || r.applied < r.commit {
+		return none
+	}
+	var complete []uint64
+	r.raw.WithProgress(func(node uint64, kind raft.ProgressType, pr tracker.Progress) {
+		if kind == raft.ProgressTypePeer && pr.Match >= r.commit {
+			complete = append(complete, node)
+		}
+	})
+	if len(complete) != 2 {
+		return none
+	}
+	return [2]uint64(complete)
+}

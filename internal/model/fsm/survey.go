@@ -1,0 +1,42 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/model/command"
+)
+
+// Survey is what a successor of the cluster would have to know about the table.
+type Survey struct {
+	// Lease is the longest rest of a grant, without Records and PauseLock. Pause is the rest of that lock.
+	Lease, Pause command.Span
+	// Waiting is the longest TTL that a waiter has asked for.
+	Waiting command.Span
+	Records []Record
+}
+
+// Record is a lock that only stores finished work, or the state of a job. No work runs under it.
+type Record struct {
+	Lock, Owner string
+	Token       int64
+	Left        command.Span
+	Metadata    command.Metadata
+}
+
+// Remember puts records into the table of a lost cluster. Each replaces another grant of its lock. It keeps
+// its token if the table has not passed that. wall is the clock in µs.
+func Remember(table Machine, format command.Format, records []Record, wall int64) {
+	for _, r := range slices.SortedFunc(slices.Values(records), func(a, b Record) int { return cmp.Compare(a.Token, b.Token) }) {
+		old := table.Peek(r.Lock)
+		if old.Held() && old.Version >= r.Token {
+			continue
+		}
+		e := command.Entry{Format: format, Wall: wall, First: true, Floor: r.Token - 1}
+		if old.Held() {
+			e.Commands = append(e.Commands, command.Command{Kind: command.Release, Lock: r.Lock, Client: old.Owner, Version: old.Version})
+		}
+		e.Commands = append(e.Commands, command.Command{Kind: command.Acquire, Lock: r.Lock, Client: r.Owner, TTL: r.Left, Metadata: r.Metadata})
+		applyUnbounded(table, &e)
+	}
+}

@@ -67,6 +67,15 @@ func Parse(text string) (*Keyring, error) {
 	return k, nil
 }
 
+// MACs authenticates the arbiter's record with each secret. So instances at all steps of a rotation
+// can check it. It is part of that record's format.
+func (k *Keyring) MACs(record []byte) (macs [][]byte) {
+	for _, ca := range k.authorities {
+		macs = append(macs, ca.tag(append([]byte("raftlock arbiter 1\x00"), record...)))
+	}
+	return macs
+}
+
 func split(text string) (secrets []string) {
 	for line := range strings.Lines(toUTF8(text)) {
 		line, _, _ = strings.Cut(line, "#")

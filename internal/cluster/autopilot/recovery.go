@@ -51,6 +51,11 @@ type Log struct {
 	LongestTTL time.Duration `json:"longest_ttl_ns,omitempty"`
 }
 
+// Compare is positive if l is more up to date.
+func (l *Log) Compare(o *Log) int {
+	return cmp.Or(cmp.Compare(l.Term, o.Term), cmp.Compare(l.Index, o.Index))
+}
+
 // Remains is an instance's answer to a step of a recovery.
 type Remains struct {
 	Attempt   Attempt `json:"attempt"`
@@ -95,7 +100,7 @@ func Recovery(asked []Survivor, gone []string, empty bool) (Plan, error) {
 		}
 	}
 	slices.SortFunc(p.Survivors, func(a, b Survivor) int {
-		return cmp.Or(cmp.Compare(b.Log.Term, a.Log.Term), cmp.Compare(b.Log.Index, a.Log.Index),
+		return cmp.Or(b.Log.Compare(&a.Log),
 			rank(a.Report.Closing)-rank(b.Report.Closing), rank(a.Report.Ephemeral)-rank(b.Report.Ephemeral), cmp.Compare(a.Report.ID, b.Report.ID))
 	})
 	p.Voters = voters

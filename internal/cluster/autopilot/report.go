@@ -37,6 +37,10 @@ type Report struct {
 	HeardOf uint64 `json:"heard_of,string,omitempty"`
 	// Blocked: it cannot take a seat now.
 	Blocked bool `json:"blocked,omitempty"`
+
+	// Arbiter is the ID of the record that it uses; 0 without one. ArbiterFails: it cannot read that now.
+	Arbiter      uint64 `json:"arbiter,string,omitempty"`
+	ArbiterFails bool   `json:"arbiter_fails,omitempty"`
 }
 
 // OldestProtocol is the version that all these instances know.

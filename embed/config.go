@@ -17,8 +17,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/access"
-	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/logname"

@@ -54,6 +54,7 @@ func openJoined(a *assembly) (core, error) {
 		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Ephemeral: cfg.Ephemeral, Audit: cfg.Audit,
 		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
 		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance, Relocate: cfg.relocator(),
+		Arbiter: cfg.Arbiter, ArbiterGrace: cfg.ArbiterGrace, Sign: cfg.signer(),
 		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },
 	})
 	if err != nil {

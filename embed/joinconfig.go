@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock"
@@ -31,8 +32,11 @@ func (c *Config) validateJoin() error {
 	}{
 		{len(c.InitialCluster) > 0 || c.Standalone, "Join", "replaces InitialCluster and Standalone: set only one of them"},
 		{c.Voters != 0 && c.Voters != 3 && c.Voters != 5, "Voters", "must be 3 or 5"},
-		{c.AutoInit && c.InitPause == 0, "InitPause", "is required with AutoInit: set it to the longest TTL that your programs use"},
-		{!c.AutoInit && c.InitPause != 0, "InitPause", "needs AutoInit: without it, pass --pause to `raftlock init`"},
+		{c.AutoInit && c.InitPause == 0 && c.Arbiter == nil, "InitPause", "is required with AutoInit: set it to the longest TTL that your programs use"},
+		{!c.AutoInit && c.InitPause != 0 && c.Arbiter == nil, "InitPause", "needs AutoInit: without it, pass --pause to `raftlock init`"},
+		{c.Arbiter != nil && !c.Ephemeral, "Arbiter", "needs Ephemeral: a takeover discards the logs of voters that it cannot reach"},
+		{c.Arbiter == nil && c.ArbiterGrace != 0, "ArbiterGrace", "needs Arbiter"},
+		{c.ArbiterGrace != 0 && (c.ArbiterGrace < 10*time.Second || c.ArbiterGrace > 24*time.Hour), "ArbiterGrace", "must be within 10s and 24h"},
 		{c.VoterGrace < 0, "VoterGrace", "must not be negative"},
 		{c.LeaveTimeout < 0, "LeaveTimeout", "must not be negative"},
 		{len(c.Zone) > 64 || !utf8.ValidString(c.Zone), "Zone", "must be at most 64 bytes of UTF-8"},
@@ -44,6 +48,11 @@ func (c *Config) validateJoin() error {
 	}
 	if err := (protocol.InitRequest{Pause: c.InitPause}).Validate(); err != nil {
 		fault("InitPause", "%v", err)
+	}
+	if store, ok := c.Arbiter.(interface{ Validate() error }); ok {
+		if err := store.Validate(); err != nil {
+			fault("Arbiter", "%v", err)
+		}
 	}
 	c.validateJoinAddresses(fault)
 	c.validateCommon(fault)
@@ -75,6 +84,9 @@ func (c *Config) validateJoinAddresses(fault func(field, format string, args ...
 func (c *Config) validateWithoutJoin(fault func(field, format string, args ...any)) {
 	if c.AdvertisePeer != "" || c.Zone != "" || c.Voters != 0 || c.Ephemeral || c.AutoInit || c.InitPause != 0 || c.VoterGrace != 0 || c.LeaveTimeout != 0 {
 		fault("Join", "is required for AdvertisePeer, Zone, Voters, VoterGrace, LeaveTimeout, Ephemeral, AutoInit and InitPause")
+	}
+	if c.Arbiter != nil || c.ArbiterGrace != 0 {
+		fault("Arbiter", "needs Join and Ephemeral: fixed and standalone members recover from their disks")
 	}
 }
 

@@ -62,6 +62,14 @@ func (c *Config) hosts() []string {
 	return hosts
 }
 
+// signer authenticates the arbiter's record. It is nil without a secret.
+func (c *Config) signer() func(record []byte) [][]byte {
+	if c.keys == nil {
+		return nil
+	}
+	return c.keys.MACs
+}
+
 // gate returns what admits calls over the network.
 func (c *Config) gate() *guard.Gate {
 	gate := guard.NewGate(c.Authorize, c.Audit)

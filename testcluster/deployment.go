@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
+	"github.com/raftlock/raftlock/metrics"
 )
 
 // DeploymentConfig configures a [Deployment]. Fields that also exist in embed.Config have the same
@@ -36,8 +37,12 @@ type DeploymentConfig struct {
 	// instance.
 	ListAfter, UnlistAfter time.Duration
 	Limits                 raftlock.Limits
-	// Seed is the random seed for the jitter of DelayDisk.
+	// Seed is the random seed for the jitter of DelayDisk, and for the arbiter's lost answers.
 	Seed uint64
+	// Arbiter gives each instance an ephemeral disk and the [Deployment.Arbiter]. Then they need neither
+	// Init nor Recover.
+	Arbiter      bool
+	ArbiterGrace time.Duration
 }
 
 // A Deployment simulates the instances of a service that uses embed.Config.Join, with in-memory
@@ -61,6 +66,7 @@ type Deployment struct {
 	started  int
 	dialed   int
 	front    *front
+	arbiter  *Arbiter
 	ending   sync.WaitGroup
 	serve    func(context.Context, *Instance) error // nil without Serve
 
@@ -105,6 +111,9 @@ func (i *Instance) Node() *raftlock.Node { return i.core.Node() }
 // would return.
 func (i *Instance) Ready() <-chan struct{} { return i.core.Ready() }
 
+// Metrics returns what embed.Member.Metrics would.
+func (i *Instance) Metrics(ctx context.Context) metrics.Member { return i.core.Metrics(ctx) }
+
 // Probe returns nil if embed.Member.HealthHandler would answer with 200.
 func (i *Instance) Probe(ctx context.Context) error {
 	_, err := i.core.Backend().Health(ctx, &client.HealthRequest{})
@@ -129,15 +138,17 @@ func Deploy(tb testing.TB, instances int) *Deployment {
 // NewDeployment returns a deployment without instances.
 func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 	tb.Helper()
-	if cfg.Voters = cmp.Or(cfg.Voters, 3); cfg.Voters != 3 && cfg.Voters != 5 || min(cfg.VoterGrace, cfg.InitPause) < 0 {
+	if cfg.Voters = cmp.Or(cfg.Voters, 3); cfg.Voters != 3 && cfg.Voters != 5 || min(cfg.VoterGrace, cfg.InitPause, cfg.ArbiterGrace) < 0 {
 		tb.Fatalf("testcluster: Voters must be 3 or 5, and no duration may be negative: %+v", cfg)
 	}
 	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: newDeploymentHistory(), listed: map[string]listing{}}
 	d.front = &front{doors: map[string]*door{}}
+	d.arbiter = &Arbiter{dice: dice(cfg.Seed, "arbiter", "")}
 	tb.Cleanup(func() {
 		d.Heal()
 		d.Kill(d.Instances()...)
 		d.ending.Wait()
+		d.arbiter.late.Wait()
 		if err := d.recorder.check(d.recorder.History()); err != nil {
 			tb.Errorf("testcluster: the cluster violated a guarantee: %v", err)
 		}
@@ -177,13 +188,18 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	d.mu.Lock()
 	d.listed[addr] = listing{from: time.Now().Add(d.cfg.ListAfter)}
 	d.mu.Unlock()
-	var err error
-	i.core, err = instance.Open(instance.Config{
-		Node: raftlock.Config{Name: name, ClientAddress: addr, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(slog.NewTextHandler(&d.journal, nil))},
+	log := slog.NewTextHandler(&d.journal, nil)
+	cfg := instance.Config{
+		Node: raftlock.Config{Name: name, ClientAddress: addr, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: slog.New(log)},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
 		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
-	})
-	if err != nil {
+	}
+	if d.cfg.Arbiter {
+		disk.ephemeral, cfg.Ephemeral = true, true
+		cfg.Arbiter, cfg.ArbiterGrace, cfg.Audit = arbiterLink{d.arbiter, i}, d.cfg.ArbiterGrace, slog.New(takeoverLog{log, d.recorder})
+	}
+	var err error
+	if i.core, err = instance.Open(cfg); err != nil {
 		d.tb.Fatalf("testcluster: start an instance: %v", err)
 	}
 	i.port = d.openClientPort(i)
@@ -369,6 +385,9 @@ func (d *Deployment) settledVoters() (voters []*Instance) {
 func (d *Deployment) await(what string, holds func() bool) {
 	d.tb.Helper()
 	limit := 2*patience + d.cfg.VoterGrace
+	if d.cfg.Arbiter {
+		limit += 2 * cmp.Or(d.cfg.ArbiterGrace, time.Minute)
+	}
 	for begun := time.Now(); !holds(); <-time.After(100 * time.Millisecond) {
 		if time.Since(begun) > limit {
 			d.tb.Fatalf("testcluster: no %s within %v", what, limit)

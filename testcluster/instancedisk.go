@@ -29,7 +29,7 @@ func (d *instanceDisk) Open() (raftlock.Storage, error) {
 	return newFaultyDisk(d.member.Reopen(), d.faults, d.process), nil
 }
 
-func (d *instanceDisk) Save(state []byte) error {
+func (d *instanceDisk) Save(state []byte, _ bool) error {
 	if err := d.process.write(d.faults); err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (s nodeBackend) forwards() bool {
 
 func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	result, err := atNode(s, "Renew", func(b backend.Backend) (*client.RenewResult, error) { return b.Renew(ctx, req) })
-	if err != nil || strings.HasSuffix(req.LockID, input.DoneSuffix) { // no work runs under a job's record
+	if err != nil || s.in.cfg.Arbiter != nil || strings.HasSuffix(req.LockID, input.DoneSuffix) { // no work runs under a job's record
 		return result, err
 	}
 	if ttl, pause := cmp.Or(req.NewTTL, s.DefaultTTL()), cmp.Or(s.in.cfg.InitPause, s.in.currentState().Pause); pause > 0 && ttl > pause {

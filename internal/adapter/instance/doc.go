@@ -14,6 +14,8 @@
 // starts a node (seat.go). Such a node never forms a cluster: only founding.go does, and a live
 // recovery (recover.go, survivor.go). Package operator is the side of the commands that ask for those.
 //
+// With an arbiter, instances take those two decisions themselves (arbiter.go, takeover.go).
+//
 // The host's calls go through package tunnel.
 //
 // Its tests run whole deployments: see testcluster.Deployment, and tests/join.

@@ -72,6 +72,10 @@ func (in *Instance) judgeFounding(expect int) autopilot.Verdict {
 	if in.currentState().KnowsCluster {
 		return autopilot.Verdict{Obstacle: autopilot.ErrClusterExists}
 	}
+	if in.cfg.Arbiter != nil {
+		k := in.currentState()
+		return autopilot.Verdict{Obstacle: errors.New("this instance has an arbiter, and needs no init: " + in.arbiterProblem(&k))}
+	}
 	addrs, err := in.resolve(in.life.Ctx)
 	if err != nil {
 		return autopilot.Verdict{Obstacle: err}

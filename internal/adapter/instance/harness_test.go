@@ -144,7 +144,7 @@ type memoryDisk struct {
 }
 
 func (d *memoryDisk) Load() ([]byte, error)           { return d.state, nil }
-func (d *memoryDisk) Save(state []byte) error         { d.state = state; return nil }
+func (d *memoryDisk) Save(state []byte, _ bool) error { d.state = state; return nil }
 func (d *memoryDisk) Open() (raftlock.Storage, error) { return d.member.Reopen(), nil }
 func (d *memoryDisk) Erase() error                    { d.member = raftlock.NewMemoryStorage(); return nil }
 func (d *memoryDisk) Close() error                    { return nil }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/adapter/tunnel"
@@ -40,6 +41,11 @@ type Config struct {
 	// InitPause is 0 without AutoInit.
 	Grace, LeaveTimeout, InitPause time.Duration
 	Audit                          *slog.Logger
+
+	// Arbiter may be nil. The instance closes it, if it is an io.Closer. Sign authenticates its record.
+	Arbiter      arbiter.Store
+	ArbiterGrace time.Duration
+	Sign         autopilot.Signer
 
 	// DialOptions and Stream are for the host's client.
 	DialOptions []grpc.DialOption
@@ -70,6 +76,7 @@ func (c *Config) setDefaults() {
 		c.resignAfter = defaultResignAfter
 	}
 	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
+	c.ArbiterGrace = cmp.Or(c.ArbiterGrace, time.Minute)
 	snapshots := c.Node.Snapshots // zero follows the table
 	c.Node = c.Node.WithDefaults()
 	c.Node.Snapshots = snapshots
@@ -96,6 +103,8 @@ type Instance struct {
 	tasks       chan func() error // see inTurn
 	ready, done chan struct{}
 	closeErr    error // set before done is closed
+
+	arbiterWanted chan struct{} // see askArbiter
 
 	news atomic.Bool // something has changed since the last round of the founding
 
@@ -145,6 +154,7 @@ type knowledge struct {
 	conflict      string   // the text of autopilot.TwoClusters
 	obstacle      string   // to a founding
 	unreached     error    // why addresses behind Join do not answer
+	arbiter       arbiterState
 }
 
 func (in *Instance) currentState() knowledge {
@@ -197,6 +207,7 @@ func Open(cfg Config) (*Instance, error) {
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, usualTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), tasks: make(chan func() error), ready: make(chan struct{}), done: make(chan struct{}),
 		polls: map[string]*poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
+		arbiterWanted: make(chan struct{}, 1),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
 	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}
@@ -206,6 +217,9 @@ func Open(cfg Config) (*Instance, error) {
 		return nil, errors.Join(err, in.release())
 	}
 	in.life.Go("look up the instances", in.lookUp)
+	if cfg.Arbiter != nil {
+		in.life.Go("talk to the arbiter", in.arbitrate)
+	}
 	go func() {
 		defer close(in.done)
 		if in.life.End(in.life.Guard(in.run)); in.Err() != nil {
@@ -310,7 +324,7 @@ func (in *Instance) turn() error {
 	}
 	in.noteReady(&k)
 	in.logChanges()
-	if since := time.Since(in.surveyed); k.KnowsCluster || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout() {
+	if since := time.Since(in.surveyed); k.KnowsCluster || in.cfg.Arbiter != nil || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout() {
 		return nil
 	}
 	_, err := in.tryFounding(nil)
@@ -376,5 +390,8 @@ func (in *Instance) release() error {
 	}
 	errs = append(errs, in.cfg.Transport.Close())
 	in.life.Wait()
-	return errors.Join(append(errs, in.cfg.Disk.Close())...)
+	if err := in.markClosed(); err != nil {
+		in.log.Warn("failed to mark the arbiter's record as closed; the next start waits for the grace period", "error", err)
+	}
+	return errors.Join(append(errs, in.closeArbiter(), in.cfg.Disk.Close())...)
 }

@@ -31,10 +31,18 @@ func (in *Instance) Leave() {
 			in.log.Info("shutting down as a voter: no replacement available")
 			return
 		}
+		if in.mayCloseAlone(ctx) {
+			return
+		}
 		_ = in.life.Pause(ctx, in.interval) // its error is the loop's condition
 	}
 	switch k := in.currentState(); {
 	case k.seat == nil && !(in.cfg.Ephemeral && k.Recovery.Stopped) || in.life.Ctx.Err() != nil:
+	case in.cfg.Arbiter != nil && k.view.Voters() == 1:
+		in.log.Info("shutting down as the last voter; the next start waits until its locks have expired")
+	case in.cfg.Arbiter != nil:
+		in.log.Warn("shutting down as a voter; if the cluster loses its quorum, an instance takes over after the arbiter's grace period",
+			"reason", in.whySeatIsKept(&k), "timeout", in.cfg.LeaveTimeout)
 	case in.cfg.Ephemeral:
 		in.log.Warn("shutting down as a voter with ephemeral storage; if the cluster loses its quorum, run `raftlock recover --live`",
 			"reason", in.whySeatIsKept(&k), "timeout", in.cfg.LeaveTimeout)

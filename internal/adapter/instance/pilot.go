@@ -59,6 +59,7 @@ func (in *Instance) lead() {
 		Index: seen.Roster.Index, Term: seen.Term, Leader: k.Address, LeaderName: k.Name, LeaderClients: k.clientAddress,
 		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause, Protocol: autopilot.OldestProtocol(state.Instances),
 		Missing: seen.Missing, Conflict: k.conflict, LeaderCloses: k.closing, Allowance: k.seat.loop.Allowance().Round(time.Second),
+		Arbiter: k.arbiterView(),
 	}
 	// The order of the last reports was for the step. With it, the view would change all the time.
 	slices.SortFunc(v.Instances, func(a, b autopilot.Report) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })

@@ -134,6 +134,9 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	for _, s := range in.unheardVoters(k) {
 		urgent[s.Address] = false
 	}
+	if r := k.arbiter.known; r != nil && !led { // DNS may not list it yet
+		urgent[r.Writer] = false
+	}
 	urgent[k.view.Leader] = led
 	if late {
 		for _, s := range k.view.Seats {

@@ -39,6 +39,9 @@ func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) 
 			cfg.InitialCluster[other.Name] = other.Address
 		}
 	}
+	if err := in.store(func(s *state) { s.NeedsMandate = in.cfg.Arbiter != nil }); err != nil {
+		return err
+	}
 	if cfg.Storage, err = in.cfg.Disk.Open(); err != nil {
 		return fmt.Errorf("open data directory: %w", err)
 	}
@@ -89,6 +92,9 @@ func (in *Instance) followRoster(k *knowledge) error {
 	in.update(func(k *knowledge) { k.seat, k.inbound = nil, nil })
 	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "client", "why", "it was removed from the members")
 	in.formerLog = formerLog{kept: true, node: id.Incarnation}
+	if err := in.store(func(s *state) { s.Generation, s.NeedsMandate = 0, false }); err != nil {
+		return err
+	}
 	return in.eraseFormerLog(k)
 }
 

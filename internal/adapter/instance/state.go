@@ -14,8 +14,9 @@ import (
 // Disk is an instance's data directory. One goroutine uses it at a time.
 type Disk interface {
 	// Load returns what Save has stored last, or nil. Save is atomic and durable.
+	// With needsMandate, builds that do not know of mandates must refuse the directory.
 	Load() ([]byte, error)
-	Save([]byte) error
+	Save(state []byte, needsMandate bool) error
 	// Member returns the name of the stored member, or "" if none belongs to a cluster.
 	Member() (string, error)
 	// Open opens the member's storage. Erase empties it, while it is closed.
@@ -45,6 +46,12 @@ type state struct {
 	Roster   uint64            `json:"roster,string,omitempty"`
 	HeardOf  uint64            `json:"heard_of,string,omitempty"`
 	Recovery autopilot.Attempt `json:"recovery,omitzero"`
+
+	// Arbiter is the ID of the record that it has read last. Generation is that of its seat, once that has had a mandate.
+	Arbiter    uint64 `json:"arbiter,string,omitempty"`
+	Generation int64  `json:"generation,string,omitempty"`
+	// NeedsMandate: its seat has run with an arbiter. The others rely on that, also after a restart.
+	NeedsMandate bool `json:"needs_mandate,omitempty"`
 }
 
 // load reads the disk, and reports whether it has a member.
@@ -61,6 +68,12 @@ func (in *Instance) load() (seated bool, err error) {
 	s, member := in.stored, ""
 	if err := s.refuseCopy(); err != nil {
 		return false, err
+	}
+	if s.NeedsMandate && in.cfg.Arbiter == nil {
+		return false, fmt.Errorf("%w: it belongs to a member with an arbiter: set Arbiter again, or start this instance with an empty directory", raftlock.ErrWrongCluster)
+	}
+	if in.cfg.Arbiter == nil {
+		s.Arbiter = 0
 	}
 	if !s.Discard {
 		if member, err = in.cfg.Disk.Member(); err != nil {
@@ -80,7 +93,7 @@ func (in *Instance) store(change func(*state)) error {
 	if change(&next); next != in.stored {
 		text, err := json.Marshal(next)
 		if err == nil {
-			err = in.cfg.Disk.Save(text)
+			err = in.cfg.Disk.Save(text, next.NeedsMandate)
 		}
 		if err != nil {
 			return fmt.Errorf("save the state of the instance: %w", err)
@@ -99,7 +112,7 @@ func (in *Instance) setDiscard(on bool) error { return in.store(func(s *state) {
 // erase empties the member's storage.
 func (in *Instance) erase() error {
 	in.formerLog, in.stoppedLog, in.stoppedNode = formerLog{}, autopilot.Log{}, 0
-	if err := in.setDiscard(true); err != nil {
+	if err := in.store(func(s *state) { s.Discard, s.Generation, s.NeedsMandate = true, 0, false }); err != nil {
 		return err
 	}
 	if err := in.cfg.Disk.Erase(); err != nil {

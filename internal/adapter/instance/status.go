@@ -52,6 +52,8 @@ func (in *Instance) problem(k *knowledge) string {
 		return ""
 	case k.conflict != "":
 		return k.conflict
+	case in.cfg.Arbiter != nil && !strings.Contains(unreached, "tls: "):
+		return "no leader: " + in.arbiterProblem(k) + because(unreached)
 	case k.Recovery.Stopped:
 		return "a recovery has begun: if it was interrupted, run `raftlock recover --live` again"
 	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error
@@ -80,9 +82,10 @@ func (in *Instance) notes() (notes []string) {
 	if shared := in.sharedAddress(&k); shared != "" {
 		notes = append(notes, shared)
 	}
-	if k.view.Voters() < autopilot.MinVoters {
+	if k.view.Voters() < autopilot.MinVoters && !in.isPaired(&k) {
 		notes = append(notes, "with fewer than three voters, the cluster survives no failure")
 	}
+	notes = append(notes, in.arbiterNotes(&k)...)
 	if k.view.LeaderName != k.Name && !in.isLeader() { // a new leader still has the view of the last one
 		return notes
 	}
@@ -102,16 +105,22 @@ func (in *Instance) warnings() []string {
 }
 
 func (in *Instance) annotate(health *client.HealthStatus) {
-	if health != nil {
-		health.Message = strings.Join(append([]string{health.Message}, in.notes()...), "; ")
+	if health == nil {
+		return
 	}
+	k := in.currentState()
+	if left := in.mandateLeft(&k); left > 0 {
+		health.Message += fmt.Sprintf("; the arbiter's mandate lasts another %v", left.Round(time.Second))
+	}
+	health.Message = strings.Join(append([]string{health.Message}, in.notes()...), "; ")
 }
 
 // Health is that of the node. An instance without one is healthy while it hears a leader.
 func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	ready, k := chans.IsClosed(s.in.ready), s.in.currentState()
 	awaited := s.in.holdsRolloutBack(&k)
-	if k.seat.serves() && ready && awaited == nil {
+	arbiterSays := s.in.arbiterHealth(&k)
+	if k.seat.serves() && ready && awaited == nil && arbiterSays == "" {
 		health, err := k.seat.locks.Health(ctx, req)
 		s.in.annotate(health)
 		return health, err
@@ -119,7 +128,7 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 	health := &client.HealthStatus{Status: client.HealthStatusServing, Message: "serving", RaftTerm: k.view.Term, LastHealthCheckAt: time.Now()}
 	health.Uptime = time.Since(s.in.started)
 	_, health.RaftLeaderAddress = s.in.Leader()
-	why := s.in.problem(&k)
+	why := cmp.Or(s.in.problem(&k), arbiterSays)
 	if awaited != nil {
 		why = fmt.Sprintf("this new instance waits until unreachable voters return or are replaced: %s", strings.Join(awaited, ", "))
 	}
@@ -200,6 +209,9 @@ func (in *Instance) Metrics(ctx context.Context) metrics.Member {
 	}
 	v := in.judge(&k)
 	all.Instance.FailureTolerance, all.Instance.TwoClusters = v.FailureTolerance, v.TwoClusters
+	if all.Instance.Arbiter = in.arbiterMetrics(&k); in.isPaired(&k) {
+		all.Instance.FailureTolerance = 1
+	}
 	host := in.tunnels.Client().GetMetrics().(metrics.ClientSource).Measured()
 	all.LocksLost, all.AcquiresShed = host.LocksLost, all.AcquiresShed+host.AcquiresShed
 	if all.Instance.Role = in.Role(); all.Raft.IsLeader {

@@ -187,8 +187,27 @@ func (in *Instance) runningLog(k *knowledge) (autopilot.Log, error) {
 	return logOf(s.term, s.index, s.roster, logstate.TracesOf(s.entries)), nil
 }
 
-// install makes this instance the only voter of the recovered cluster. The pilot adds the others.
+// install carries out the last step of an operator's recovery.
 func (in *Instance) install(step *protocol.RecoveryStep) error {
+	options, generation := logstate.Options{Now: time.Now(), Pause: &step.Pause, TokenAbove: step.TokenAbove}, int64(0)
+	if r := in.currentState().arbiter.known; r != nil && r.Cluster == step.Cluster {
+		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), r.Work.Beyond(&in.stoppedLog)
+		began := autopilot.Takeover{Reason: autopilot.Manual, Instance: in.Name(), At: options.Now.UTC(), Pause: step.Pause, FromLog: in.stoppedLog.Index != 0}
+		// TokenAbove covers the survivors' rosters. The operator has not vouched for a later generation.
+		if r.Generation <= step.TokenAbove {
+			generation = options.TokenAbove
+			in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = began, r.Generation })
+		}
+	}
+	if err := in.beginGeneration(step.Cluster, generation, options); err != nil {
+		return err
+	}
+	in.cfg.Audit.Info("recover", "instance", in.Name(), "step", protocol.StepInstall, "pause", step.Pause, "token_above", step.TokenAbove)
+	return in.openSeat(nil, false)
+}
+
+// beginGeneration makes this instance the only voter of a recovered cluster. The pilot adds the others.
+func (in *Instance) beginGeneration(cluster uint64, generation int64, options logstate.Options) error {
 	write := logstate.Continue
 	if in.stoppedLog.Index == 0 {
 		if err := errors.Join(in.erase(), in.setDiscard(true)); err != nil {
@@ -196,16 +215,13 @@ func (in *Instance) install(step *protocol.RecoveryStep) error {
 		}
 		write = logstate.ContinueEmpty
 	}
-	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: step.Cluster}
-	options := logstate.Options{Now: time.Now(), Pause: &step.Pause, TokenAbove: step.TokenAbove}
+	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
 	if err := in.withStorage(func(disk raftlock.Storage) error { return write(in.life.Ctx, disk, founder, options) }); err != nil {
 		return err
 	}
-	if err := in.endRecovery(func(s *state) { s.Cluster, s.Pause, s.Discard = step.Cluster, step.Pause, false }); err != nil {
-		return err
-	}
-	in.cfg.Audit.Info("recover", "instance", in.Name(), "step", protocol.StepInstall, "pause", step.Pause, "token_above", step.TokenAbove)
-	return in.openSeat(nil, false)
+	return in.endRecovery(func(s *state) {
+		s.KnowsCluster, s.Cluster, s.Generation, s.Pause, s.Discard = true, cluster, generation, *options.Pause, false
+	})
 }
 
 // endRecovery makes this instance refuse the steps of all attempts that have begun.

@@ -37,6 +37,9 @@ func newNodeTransport(in *Instance) *nodeTransport {
 
 func (t *nodeTransport) Attach(to *loop.Loop, start *bootstrap.Bootstrap) {
 	t.loop, t.identity = to, start.Identity
+	if t.in.cfg.Arbiter != nil {
+		to.RequireMandate(t.in.askArbiter)
+	}
 }
 
 func (t *nodeTransport) AddressOf(name string) string { return t.in.addressOf(name) }

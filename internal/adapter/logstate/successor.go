@@ -33,6 +33,11 @@ type Options struct {
 	Pause *time.Duration
 	// TokenAbove is a token that is known to have been given, or 0.
 	TokenAbove int64
+	// Floor, unless it is 0, replaces the floor of tokens and indexes that Now and TokenAbove would
+	// give. An arbiter knows it, and needs no lead of a day over the last token.
+	Floor int64
+	// Records are newer than the log.
+	Records []fsm.Record
 	// DryRun only reports. Reading a directory still repairs a torn log, as a start does.
 	DryRun bool
 }
@@ -71,6 +76,9 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 		r.LastWrite = time.UnixMicro(s.Traces.Wall)
 	}
 	r.TokenFloor, r.ClockIsBehind = tokenFloor(o.Now.UnixMicro(), s.Traces.Wall, max(s.Table.LastToken(), o.TokenAbove))
+	if o.Floor != 0 {
+		r.TokenFloor, r.ClockIsBehind = o.Floor, false
+	}
 
 	// Of two rosters, the one with the higher index counts. A log grows more slowly than the
 	// clock's microseconds, so this index is above all that the survivor has not heard of.
@@ -86,6 +94,7 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 	// A later recovery compares logs by their terms. Elections are rarer than the clock's seconds,
 	// so this term is above that of any log from before.
 	term := max(s.term+1, uint64(r.TokenFloor)/indexSpread)
+	fsm.Remember(s.Table, s.Header.Format, o.Records, o.Now.UnixMicro())
 	next := &State{Table: s.Table.Recovered(r.TokenFloor), Header: snapshot.Header{
 		Format: s.Header.Format, Cluster: s.Header.Cluster, Index: index, Term: term,
 		Conf: snapshot.Conf{Voters: []uint64{self.NodeID}},

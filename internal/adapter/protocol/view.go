@@ -26,6 +26,18 @@ type View struct {
 
 	// Allowance is what the leader adds to its timeouts, because it or its quorum is busy.
 	Allowance time.Duration `json:"allowance_ns,omitempty"`
+	// Arbiter is zero if the leader has none.
+	Arbiter Arbiter `json:"arbiter,omitzero"`
+}
+
+// Arbiter is a summary of an autopilot.Record.
+type Arbiter struct {
+	Generation int64              `json:"generation,string"`
+	TTL        time.Duration      `json:"ttl_ns"`
+	Paired     bool               `json:"paired,omitempty"`
+	Off        bool               `json:"off,omitempty"`
+	LeftOut    int                `json:"left_out,omitempty"`
+	Began      autopilot.Takeover `json:"began,omitzero"`
 }
 
 // Seat finds the seat of that name.

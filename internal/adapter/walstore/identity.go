@@ -32,7 +32,7 @@ func encodeIdentity(id raftlock.Identity) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode identity: %w", err)
 	}
-	file, err := wrapIdentity(raw)
+	file, err := wrapIdentity(identityFormat, raw)
 	if err != nil {
 		return nil, fmt.Errorf("encode identity: %w", err)
 	}
@@ -46,10 +46,10 @@ func encodeIdentity(id raftlock.Identity) ([]byte, error) {
 	return file, nil
 }
 
-func wrapIdentity(raw json.RawMessage) ([]byte, error) {
+func wrapIdentity(format int, raw json.RawMessage) ([]byte, error) {
 	file, err := json.Marshal(identityFile{
-		Format:   identityFormat,
-		Checksum: identityChecksum(identityFormat, raw),
+		Format:   format,
+		Checksum: identityChecksum(format, raw),
 		Identity: raw,
 	})
 	return append(file, '\n'), err
@@ -78,7 +78,7 @@ func decodeIdentity(file []byte) (raftlock.Identity, error) {
 	if wrapper.Format != identityFormat {
 		return id, fmt.Errorf("%w: format %d, this version supports %d", raftlock.ErrUnknownFormat, wrapper.Format, identityFormat)
 	}
-	if again, err := wrapIdentity(wrapper.Identity); err != nil || !bytes.Equal(again, file) {
+	if again, err := wrapIdentity(identityFormat, wrapper.Identity); err != nil || !bytes.Equal(again, file) {
 		return id, errors.New("the encoding is not canonical")
 	}
 	dec := json.NewDecoder(bytes.NewReader(wrapper.Identity))

@@ -15,6 +15,8 @@ import (
 const (
 	instanceName      = "instance"
 	instanceStateName = "state.json"
+	// mandateFormat marks the state of a member that may lead only under a mandate. Older builds refuse it.
+	mandateFormat = 2
 )
 
 // InstanceDir is the data directory of an instance that is a member only at times. It implements
@@ -53,15 +55,19 @@ func (d *InstanceDir) Load() ([]byte, error) {
 	switch {
 	case json.Unmarshal(file, &wrapper) != nil || wrapper.Checksum != identityChecksum(wrapper.Format, wrapper.Identity):
 		return nil, fmt.Errorf("%w: %s is damaged: if the cluster has a quorum, empty the directory", raftlock.ErrCorrupt, path)
-	case wrapper.Format != identityFormat:
+	case wrapper.Format != identityFormat && wrapper.Format != mandateFormat:
 		return nil, fmt.Errorf("%w: %s has format %d", raftlock.ErrUnknownFormat, path, wrapper.Format)
 	}
 	return wrapper.Identity, nil
 }
 
 // Save stores compact JSON, with the checksum that an identity has.
-func (d *InstanceDir) Save(state []byte) error {
-	file, err := wrapIdentity(state)
+func (d *InstanceDir) Save(state []byte, needsMandate bool) error {
+	format := identityFormat
+	if needsMandate {
+		format = mandateFormat
+	}
+	file, err := wrapIdentity(format, state)
 	if err != nil {
 		return err
 	}

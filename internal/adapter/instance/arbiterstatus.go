@@ -1,0 +1,197 @@
+package instance
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/adapter/protocol"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+// takeoverNoted is how long the status tells of a takeover that may have lost something.
+const takeoverNoted = time.Hour
+
+// arbiterState is what an instance knows of its arbiter.
+type arbiterState struct {
+	known *autopilot.Record // the newest that it has seen
+	// proved: it has read the record, and written it if that is off. Until then it takes no seat.
+	proved     bool
+	unreadable bool // the last read has failed
+
+	failure      error // of the last visit
+	failingSince time.Time
+	obstacle     error // to a takeover
+
+	mandateOf   *seat
+	mandateFrom clock.Mark
+	mandate     time.Duration
+
+	// manual is an operator's recovery that the record does not know yet, and recovered is the generation that it has ended.
+	manual    autopilot.Takeover
+	recovered int64
+}
+
+// arbiterLog is what the log has said about the arbiter.
+type arbiterLog struct {
+	warnedAt, leftOutAt time.Time
+	mandated, off       bool
+}
+
+func (a *arbitration) noteOutcome(err error) {
+	if err != nil {
+		name := "the arbiter"
+		if named, ok := a.cfg.Arbiter.(fmt.Stringer); ok {
+			name += " (" + named.String() + ")"
+		}
+		err = fmt.Errorf("cannot use %s: %s", name, input.Printable(err.Error(), 1000))
+	}
+	a.update(func(k *knowledge) {
+		if k.arbiter.failure == nil {
+			k.arbiter.failingSince = a.visitedAt
+		}
+		k.arbiter.failure = err
+	})
+}
+
+// arbiterFailure leaves out a single request that has failed.
+func (in *Instance) arbiterFailure(k *knowledge) error {
+	if k.arbiter.proved && time.Since(k.arbiter.failingSince) < in.renewalInterval() {
+		return nil
+	}
+	return k.arbiter.failure
+}
+
+func (a *arbitration) logChanges() {
+	k, l := a.currentState(), &a.logged
+	audit, left := a.cfg.Audit.With("instance", a.Name()), a.mandateLeft(&k).Round(time.Second)
+	switch err := a.arbiterFailure(&k); {
+	case err != nil && time.Since(l.warnedAt) >= min(warnInterval, a.grace()/3):
+		if l.warnedAt.IsZero() {
+			audit.Info("arbiter", "event", "failing", "mandate_left", left, "error", err)
+		}
+		l.warnedAt = time.Now()
+		a.log.Warn("the arbiter is failing; locks stop when the mandates of all voters have ended", "mandate_left", left, "error", err)
+	case k.arbiter.failure == nil && !l.warnedAt.IsZero():
+		l.warnedAt = time.Time{}
+		audit.Info("arbiter", "event", "working", "mandate_left", left)
+	}
+	if mandated := a.mandateLeft(&k) > 0; mandated != l.mandated {
+		if l.mandated = mandated; !mandated && k.seat != nil && k.seat == k.arbiter.mandateOf {
+			audit.Info("arbiter", "event", "mandate ended")
+		}
+	}
+	r := k.arbiter.known
+	if r == nil || !a.last.leads {
+		return
+	}
+	if r.Off != l.off {
+		l.off = r.Off
+		audit.Info("arbiter", "event", map[bool]string{true: "off", false: "on"}[r.Off])
+	}
+	if r.Work.LeftOut > 0 && time.Since(l.leftOutAt) >= 10*warnInterval {
+		l.leftOutAt = time.Now()
+		a.log.Warn("the arbiter has no room for all records of finished work; that work may repeat if all instances are lost", "left_out", r.Work.LeftOut)
+	}
+}
+
+// arbiterView is the summary of the record that this instance knows itself.
+func (k *knowledge) arbiterView() protocol.Arbiter {
+	r := k.arbiter.known
+	if r == nil {
+		return protocol.Arbiter{}
+	}
+	return protocol.Arbiter{
+		Generation: k.Generation, TTL: r.Current.TTL, Paired: r.Pair != autopilot.Pair{}, Off: r.Off, LeftOut: r.Work.LeftOut, Began: r.Began,
+	}
+}
+
+// arbiterSummary prefers that of the leader, which is newer.
+func (in *Instance) arbiterSummary(k *knowledge) protocol.Arbiter {
+	if in.hasLeader(k) && k.view.Arbiter.Generation != 0 {
+		return k.view.Arbiter
+	}
+	return k.arbiterView()
+}
+
+// isPaired reports whether the cluster has two voters, and would survive the failure of one.
+func (in *Instance) isPaired(k *knowledge) bool {
+	return in.hasLeader(k) && k.view.Arbiter.Paired && len(k.view.Missing) == 0 && in.arbiterFailure(k) == nil
+}
+
+// arbiterProblem is problem for an instance with an arbiter, and without a leader.
+func (in *Instance) arbiterProblem(k *knowledge) string {
+	switch {
+	case k.arbiter.failure != nil:
+		return k.arbiter.failure.Error()
+	case k.arbiter.obstacle != nil:
+		return input.Printable(k.arbiter.obstacle.Error(), 1000)
+	}
+	return "waiting for an election, or for the arbiter's answer"
+}
+
+// awaitsArbiter says why a new instance takes no seat, and holds a rollout back; "" if it does not.
+func (in *Instance) awaitsArbiter(k *knowledge) string {
+	switch {
+	case in.cfg.Arbiter == nil || k.arbiter.proved:
+		return ""
+	case k.arbiter.failure != nil:
+		return k.arbiter.failure.Error()
+	}
+	return "this new instance waits for the arbiter's first answer"
+}
+
+// arbiterHealth says why an instance fails its probes because of the arbiter, or is "".
+func (in *Instance) arbiterHealth(k *knowledge) string {
+	switch {
+	case in.cfg.Arbiter == nil:
+		return ""
+	case k.seat != nil && k.seat.resumed: // a voter that is back on its disk may be needed for the quorum
+		return in.problem(k)
+	}
+	return cmp.Or(in.problem(k), in.awaitsArbiter(k))
+}
+
+// arbiterNotes are the warnings of an instance that has a leader.
+func (in *Instance) arbiterNotes(k *knowledge) (notes []string) {
+	if in.cfg.Arbiter == nil {
+		return nil
+	}
+	if err := in.arbiterFailure(k); err != nil && k.seat != nil {
+		notes = append(notes, fmt.Sprintf("%v; this member can lead for another %v", err, in.mandateLeft(k).Round(time.Second)))
+	} else if err != nil {
+		notes = append(notes, err.Error())
+	}
+	if k.view.LeaderName != k.Name {
+		return notes
+	}
+	v := in.arbiterSummary(k)
+	if v.Off {
+		notes = append(notes, "the arbiter is off until all members use it")
+	}
+	if v.LeftOut > 0 {
+		notes = append(notes, fmt.Sprintf("%d records of finished work do not fit into the arbiter's record", v.LeftOut))
+	}
+	if t := v.Began; t.Lost() != "" && time.Since(t.At) < takeoverNoted {
+		notes = append(notes, fmt.Sprintf("%s took over at %s (%s), and may have lost %s", t.Instance, t.At.Format(time.RFC3339), t.Reason, t.Lost()))
+	}
+	return notes
+}
+
+func (in *Instance) arbiterMetrics(k *knowledge) *metrics.Arbiter {
+	if in.cfg.Arbiter == nil {
+		return nil
+	}
+	v := in.arbiterSummary(k)
+	m := &metrics.Arbiter{
+		Grace: in.grace(), MandateLeft: in.mandateLeft(k), Paired: v.Paired, Off: v.Off, RecordsLeftOut: v.LeftOut,
+		LastTakeover: metrics.Takeover{Reason: string(v.Began.Reason), Instance: v.Began.Instance, At: v.Began.At, Pause: v.Began.Pause, Lost: v.Began.Lost()},
+	}
+	if err := k.arbiter.failure; err != nil {
+		m.FailingFor, m.Error = max(time.Since(k.arbiter.failingSince), 1), err.Error()
+	}
+	return m
+}

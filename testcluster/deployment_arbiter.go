@@ -1,0 +1,182 @@
+package testcluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/arbiter"
+)
+
+// An Arbiter is the in-memory arbiter of a [Deployment], with faults. It is safe for concurrent use.
+type Arbiter struct {
+	late sync.WaitGroup // writes that are still on their way
+
+	mu       sync.Mutex
+	record   []byte
+	version  string
+	writes   int
+	requests int
+	dice     *rand.Rand
+	faults   arbiterFaults
+}
+
+type arbiterFaults struct {
+	delay   time.Duration
+	lost    float64
+	lateBy  time.Duration
+	down    bool
+	cutFrom []*Instance
+}
+
+// DeployWithArbiter is like [Deploy], but the instances have ephemeral disks and an arbiter with the
+// default grace period. They bootstrap the cluster themselves.
+func DeployWithArbiter(tb testing.TB, instances int) *Deployment {
+	tb.Helper()
+	d := NewDeployment(tb, DeploymentConfig{Arbiter: true})
+	for range instances {
+		d.Start("")
+	}
+	d.Settle()
+	return d
+}
+
+// Arbiter returns the deployment's arbiter. It exists even if no instance uses it.
+func (d *Deployment) Arbiter() *Arbiter { return d.arbiter }
+
+// UseArbiter changes DeploymentConfig.Arbiter for the instances that start from now on, like a new
+// release of the service.
+func (d *Deployment) UseArbiter(on bool) { d.cfg.Arbiter = on }
+
+func (a *Arbiter) change(f func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f()
+}
+
+// Delay makes each request take that long, half before and half after it takes effect.
+func (a *Arbiter) Delay(delay time.Duration) { a.change(func() { a.faults.delay = delay }) }
+
+// LoseAnswers makes that share of the writes fail for their callers, although they take effect. Each
+// does so after a random time of up to late, if the record has not changed by then.
+func (a *Arbiter) LoseAnswers(share float64, late time.Duration) {
+	a.change(func() { a.faults.lost, a.faults.lateBy = share, late })
+}
+
+// Down makes the arbiter unreachable for all instances, also for those that start later. Requests hang
+// until they time out.
+func (a *Arbiter) Down() { a.change(func() { a.faults.down = true }) }
+
+// Cut is like Down, for the given instances only.
+func (a *Arbiter) Cut(instances ...*Instance) {
+	a.change(func() { a.faults.cutFrom = append(a.faults.cutFrom, instances...) })
+}
+
+// Heal undoes Delay, LoseAnswers, Down and Cut.
+func (a *Arbiter) Heal() { a.change(func() { a.faults = arbiterFaults{} }) }
+
+// Delete deletes the record.
+func (a *Arbiter) Delete() { a.change(func() { a.record, a.version = nil, "" }) }
+
+// Backup returns a function that rolls the record and its version back to their current state, like
+// the restore of a database.
+func (a *Arbiter) Backup() (restore func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	record, version := a.record, a.version
+	return func() { a.change(func() { a.record, a.version = record, version }) }
+}
+
+// Requests returns how many reads and writes the instances have begun.
+func (a *Arbiter) Requests() (n int) {
+	a.change(func() { n = a.requests })
+	return n
+}
+
+// Store returns direct access to the record. Faults do not apply to it.
+func (a *Arbiter) Store() arbiter.Store { return arbiterRecord{a} }
+
+type arbiterRecord struct{ *Arbiter }
+
+func (a arbiterRecord) Load(ctx context.Context) (record []byte, version string, _ error) {
+	a.change(func() { record, version = slices.Clone(a.record), a.version })
+	return record, version, ctx.Err()
+}
+
+func (a arbiterRecord) Swap(ctx context.Context, version string, record []byte) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if version != a.version {
+		return arbiter.ErrConflict
+	}
+	a.writes++
+	a.record, a.version = slices.Clone(record), strconv.Itoa(a.writes)
+	return nil
+}
+
+// arbiterLink is one instance's way to the arbiter.
+type arbiterLink struct {
+	*Arbiter
+	from *Instance
+}
+
+var errAnswerLost = errors.New("testcluster: the arbiter's answer was lost")
+
+// travel is the way there, or back.
+func (l arbiterLink) travel(ctx context.Context) error {
+	var faults arbiterFaults
+	l.change(func() { faults = l.faults })
+	arrival := time.After(faults.delay / 2)
+	if faults.down || slices.Contains(faults.cutFrom, l.from) {
+		arrival = nil
+	}
+	select {
+	case <-arrival:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if !l.from.process.stand() {
+		return errAnswerLost
+	}
+	return nil
+}
+
+func (l arbiterLink) Load(ctx context.Context) ([]byte, string, error) {
+	l.change(func() { l.requests++ })
+	if err := l.travel(ctx); err != nil {
+		return nil, "", err
+	}
+	record, version, err := l.Store().Load(ctx)
+	return record, version, errors.Join(err, l.travel(ctx))
+}
+
+func (l arbiterLink) Swap(ctx context.Context, version string, record []byte) error {
+	var lost bool
+	var lateBy time.Duration
+	l.change(func() {
+		l.requests++
+		lost, lateBy = l.dice.Float64() < l.faults.lost, time.Duration(l.dice.Float64()*float64(l.faults.lateBy))
+	})
+	if err := l.travel(ctx); err != nil {
+		return err
+	}
+	if lost {
+		l.late.Add(1)
+		time.AfterFunc(lateBy, func() {
+			defer l.late.Done()
+			_ = l.Store().Swap(context.Background(), version, record) // nobody waits for it
+		})
+		return errAnswerLost
+	}
+	err := l.Store().Swap(ctx, version, record)
+	return cmp.Or(l.travel(ctx), err)
+}

@@ -41,5 +41,6 @@ simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status
 simulate readmit bin/stack.test $(((seeds + 39) / 40)) '^TestSimulationWithReadmit$' || status=1
 RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
 simulate join bin/join.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
+simulate arbiter bin/join.test $(((seeds + 79) / 80)) '^TestSimulationWithArbiter$' || status=1
 wait $! || status=1
 exit "$status"

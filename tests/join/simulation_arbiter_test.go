@@ -1,0 +1,185 @@
+package join
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// No operator helps here. The history check at the end finds two holders, and tokens that fall.
+func TestSimulationWithArbiter(t *testing.T) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", 2) {
+		seed := testsize.FirstSeed() + uint64(i)
+		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { simulateUnattended(t, rand.New(rand.NewPCG(seed, 0))) })
+		})
+	}
+}
+
+const shortGrace, shortTTL, longerTTL = 10 * time.Second, 3 * time.Second, 24 * time.Second
+
+type unattended struct {
+	*world
+	size     int
+	finished atomic.Int64
+}
+
+func simulateUnattended(t *testing.T, dice *rand.Rand) {
+	ctx, cancel := context.WithCancel(t.Context())
+	u := &unattended{world: &world{t: t, dice: dice, ctx: ctx, stop: map[*testcluster.Instance]context.CancelFunc{}}, size: 1 + dice.IntN(4)}
+	defer u.workers.Wait()
+	defer cancel()
+	u.Deployment = testcluster.NewDeployment(t, testcluster.DeploymentConfig{
+		Arbiter: true, ArbiterGrace: shortGrace, Limits: raftlock.Limits{DefaultTTL: shortTTL}, Seed: dice.Uint64(),
+		VoterGrace: time.Second + u.span(), UnlistAfter: 2 * u.span(), ListAfter: u.span(),
+	})
+	u.fill()
+	u.contend(ctx, u.Dial())
+	for range 3 {
+		for range 6 {
+			u.strike()
+			time.Sleep(time.Duration(1+dice.IntN(6)) * u.span())
+		}
+		u.Arbiter().Heal()
+		mendAll(u.Deployment)
+		u.fill()
+		u.expectProgress()
+		u.loseRecord()
+	}
+}
+
+// fill starts instances, as a Deployment would.
+func (u *unattended) fill() {
+	for len(u.Instances()) < u.size {
+		u.adopt(u.Start(""))
+	}
+}
+
+func (u *unattended) adopt(i *testcluster.Instance) *testcluster.Instance {
+	ctx, stop := context.WithCancel(u.ctx)
+	u.stop[i] = stop
+	u.contend(ctx, i.Client())
+	return i
+}
+
+// contend starts work at fixed times, whether or not earlier work has ended. Some of it outlasts the grace period.
+func (u *unattended) contend(ctx context.Context, c client.Client) {
+	dice := rand.New(rand.NewPCG(u.dice.Uint64(), 0))
+	u.workers.Go(func() {
+		var work sync.WaitGroup
+		defer work.Wait()
+		for ; ctx.Err() == nil; time.Sleep(time.Second) {
+			lock, ttl, takes := "short", shortTTL, 100*time.Millisecond
+			if dice.IntN(8) == 0 {
+				lock, ttl, takes = "long", longerTTL, time.Duration(dice.Int64N(int64(2*longerTTL)))
+			}
+			work.Go(func() { u.work(ctx, c, lock, ttl, takes) })
+		}
+	})
+}
+
+func (u *unattended) work(ctx context.Context, c client.Client, lock string, ttl, takes time.Duration) {
+	waiting, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	held, err := client.Hold(waiting, c, lock, client.WithTTL(ttl))
+	if err != nil {
+		return
+	}
+	select {
+	case <-time.After(takes):
+		u.finished.Add(1)
+	case <-held.Done():
+	case <-ctx.Done():
+	}
+	releasing, stop := context.WithTimeout(ctx, 2*time.Second)
+	defer stop()
+	_ = held.Release(releasing) // the history has the result
+}
+
+func (u *unattended) strike() {
+	some := u.some(3)
+	if len(some) == 0 {
+		u.fill()
+		return
+	}
+	switch u.dice.IntN(14) {
+	case 0:
+		u.Partition(some...)
+	case 1:
+		mendAll(u.Deployment)
+	case 2:
+		u.end(u.Kill, some...)
+	case 3:
+		u.end(u.Stop, some...)
+	case 4:
+		u.end(u.Kill, some[0])
+		u.adopt(u.Restart(some[0]))
+	case 5:
+		u.end(u.Stop, u.Instances()...)
+	case 6: // new instances see the arbiter, but not the old ones
+		old := u.Instances()
+		u.Arbiter().Cut(old...)
+		u.adopt(u.Start(""))
+		u.Partition(old...)
+		time.Sleep(shortGrace)
+	case 7:
+		u.Arbiter().Down()
+	case 8:
+		u.Arbiter().Cut(some...)
+	case 9:
+		u.Arbiter().Heal()
+	case 10:
+		u.Arbiter().Delay(u.span() / 2)
+	case 11:
+		u.Arbiter().LoseAnswers(u.dice.Float64(), 3*u.span())
+	case 12:
+		u.stall(some[0])
+	}
+	if u.dice.IntN(3) > 0 {
+		u.fill()
+	}
+}
+
+// expectProgress allows for one more takeover: the last one may have been written too late for its instance.
+func (u *unattended) expectProgress() {
+	before, limit := u.finished.Load(), 2*shortGrace+longerTTL+25*time.Second
+	for begun := time.Now(); u.finished.Load() < before+10; time.Sleep(time.Second) {
+		if time.Since(begun) > limit {
+			u.t.Fatalf("%d pieces of work have finished in %v after the faults: %v", u.finished.Load()-before, limit, u.Instances()[0].Probe(u.ctx))
+		}
+	}
+	u.Settle()
+}
+
+// loseRecord is safe while the cluster can repair the record, also if a newcomer cannot see the cluster.
+func (u *unattended) loseRecord() {
+	restore := u.Arbiter().Backup()
+	if victim := u.some(1)[0]; u.dice.IntN(2) == 0 {
+		u.adopt(u.Start(""))
+		u.Settle()
+		u.end(u.Stop, victim)
+	}
+	u.Settle()
+	time.Sleep(shortGrace / 2)
+	[]func(){u.Arbiter().Delete, restore}[u.dice.IntN(2)]()
+	hidden := u.adopt(u.Start(""))
+	u.Partition(hidden)
+	time.Sleep(shortGrace)
+	if slices.Contains([]string{"voter", "learner"}, hidden.Role()) && hidden.Node().IsLeader() {
+		u.t.Fatal("a newcomer has taken over a living cluster")
+	}
+	u.Heal()
+	u.end(u.Stop, hidden)
+}

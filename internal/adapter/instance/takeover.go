@@ -57,7 +57,7 @@ func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at pos
 		return err
 	}
 	began := autopilot.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
-	next := autopilot.Successor(read, k.arbiter.known, fresh, began, &from.survey, bootstrap.RandomID())
+	next := autopilot.Successor(read, k.arbiter.known, fresh, &autopilot.Claim{Takeover: began, Index: from.log.Index, Left: from.survey, Random: bootstrap.RandomID()})
 	if reason == autopilot.LastOfTwo && from.node != c.Alone || next.Generation > fsm.MaxTokenFloor {
 		err = errors.New("this instance has changed its role, or the recorded tokens are out of range")
 	} else {

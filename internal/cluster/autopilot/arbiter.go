@@ -61,7 +61,8 @@ func Renewable(read *Record, m Member, fresh Record) (next Record, ok bool) {
 		next.Generation = m.Generation
 	case read == nil, read.Closed.Node != 0 && read.Closed.Node != m.Node:
 		return Record{}, false
-	case read.Generation == m.Generation, read.Off && int64(m.Roster) >= read.Generation: // a replaced generation has lower indexes
+	case read.Generation == m.Generation && int64(m.Roster) < read.bound(), // an offline recovery has higher indexes
+		read.Off && int64(m.Roster) >= read.Generation: // and a replaced generation has lower ones
 		next = *read
 	default:
 		return Record{}, false
@@ -256,23 +257,35 @@ func Yields(self uint64, reason TakeoverReason, r *Record, asked []Survivor) err
 	return nil
 }
 
-// NextFloor is above all tokens and indexes of the record's generation. Those grow by less than one
-// in a microsecond, and a leader records them within each grace period. now is the wall clock.
+// bound is above all tokens and indexes of the record's generation. Those grow by less than one
+// in a microsecond, and a leader records them within each grace period.
+func (r *Record) bound() int64 { return r.Tokens + (2*r.Longest.Grace + time.Minute).Microseconds() }
+
+// NextFloor is where the tokens and indexes of the next generation begin. now is the wall clock.
 func (r *Record) NextFloor(now time.Time) int64 {
-	floor := r.Tokens + (2*r.Longest.Grace + time.Minute).Microseconds()
+	floor := r.bound()
 	if byClock := now.UnixMicro() + fsm.TokenLead; byClock < fsm.MaxTokenFloor {
 		return max(floor, byClock) // as after init and recover, so that tokens also rise if the record is lost
 	}
 	return floor
 }
 
-// Successor is the first record of the next generation. fresh is used if there was no record. t
-// needs no pause. left is of the log that the generation begins with, and random is any number.
-func Successor(read, known *Record, fresh Record, t Takeover, left *fsm.Survey, random uint64) Record {
-	r := fresh
+// Claim is what an instance would begin a generation with.
+type Claim struct {
+	Takeover // without its pause
+	// Index and Left are of its log, if it has one.
+	Index  uint64
+	Left   fsm.Survey
+	Random uint64
+}
+
+// Successor is the first record of the next generation. fresh is used if there was no record.
+func Successor(read, known *Record, fresh Record, c *Claim) Record {
+	r, t, left := fresh, c.Takeover, &c.Left
 	if read != nil || known != nil {
 		r = newest(read, known)
 	}
+	r.Tokens = max(r.Tokens, int64(c.Index)) // a log from a backup begins at its own floor
 	switch t.Reason {
 	case LastOfTwo:
 		t.Pause = time.Duration(left.Pause)
@@ -281,7 +294,7 @@ func Successor(read, known *Record, fresh Record, t Takeover, left *fsm.Survey, 
 	default:
 		t.Pause = r.Longest.TTL
 	}
-	r.Generation = r.NextFloor(t.At) + int64(random%1_000_000) // two instances may come to the same floor
+	r.Generation = r.NextFloor(t.At) + int64(c.Random%1_000_000) // two instances may come to the same floor
 	r.Tokens, r.Began = r.Generation, t
 	r.Longest = r.Longest.covering(r.Current).covering(Terms{TTL: max(t.Pause, time.Duration(left.Lease))})
 	return r

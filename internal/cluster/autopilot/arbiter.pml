@@ -47,7 +47,7 @@ mtype = {
 	PAUSE,            /* It pauses for Longest.TTL, even if it has a log. */
 	RECORDED_TOKENS,  /* Its tokens start above those of the record, not only above those of its log, */
 	TOKEN_MARGIN,     /* and above the margin. */
-	TOKEN_LIMIT,      /* A mandate allows no token beyond the margin. */
+	TOKEN_LIMIT,      /* Assumed: tokens grow too slowly to pass the margin within one mandate. */
 
 	PAIR_COMPLETE,    /* A pair is marked only if both have all committed entries. */
 	PERMIT,           /* A change from two voters, and a promotion, need a write without the Pair mark. */

@@ -87,6 +87,17 @@ func TestHeavyModulesAreNotLinked(t *testing.T) {
 	}
 }
 
+func TestArbiterLinksOnlyFenceAndTheStandardLibrary(t *testing.T) {
+	t.Chdir(moduleRoot)
+	for _, p := range modulePackages(t) {
+		for _, dep := range p.Deps {
+			if host, _, _ := strings.Cut(dep, "/"); p.name == "arbiter" && strings.Contains(host, ".") && dep != module+"/fence" {
+				t.Errorf("package arbiter links %s", dep)
+			}
+		}
+	}
+}
+
 func TestOnlyProgramsImportEmbed(t *testing.T) {
 	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {

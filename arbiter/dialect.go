@@ -1,0 +1,99 @@
+package arbiter
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/raftlock/raftlock/fence"
+)
+
+const table = "raftlock_arbiter"
+
+// statements is the SQL of one dialect. Each statement is a transaction of its own, so a frozen
+// instance cannot keep the row locked, and a connection pooler may send each to another session.
+type statements struct {
+	schema string
+	load   string // (name) returns whether the server is read-only, the version and the record
+	insert string // (version, record, name)
+	update string // (version, record, name, old version)
+}
+
+func statementsOf(dialect fence.Dialect) (statements, error) {
+	const (
+		create = `CREATE TABLE IF NOT EXISTS ` + table
+		row    = `, version, record FROM (SELECT 1 AS n) AS one LEFT JOIN ` + table + ` ON name = `
+		insert = `INSERT INTO ` + table + ` (version, record, name) `
+		update = `UPDATE ` + table + ` SET version = ?, record = ? WHERE name = ? AND version = ?`
+		// With synchronous_commit off, a crash would undo a write that was acknowledged.
+		durable = `set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true) IS NOT NULL`
+	)
+	switch dialect {
+	case fence.PostgreSQL:
+		return statements{
+			schema: create + ` (name TEXT COLLATE "C" PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
+			load:   `SELECT current_setting('transaction_read_only') = 'on'` + row + `$1`,
+			insert: insert + `SELECT $1::text, $2::text, $3::text WHERE ` + durable + ` ON CONFLICT DO NOTHING`,
+			update: `UPDATE ` + table + ` SET version = $1, record = $2 WHERE name = $3 AND version = $4 AND ` + durable,
+		}, nil
+	case fence.MySQL:
+		return statements{
+			schema: create + ` (name VARBINARY(256) PRIMARY KEY, version VARBINARY(64) NOT NULL, record MEDIUMBLOB NOT NULL) ENGINE = InnoDB`,
+			load:   `SELECT concat(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only` + row + `?`,
+			insert: insert + `VALUES (?, ?, ?)`, // IGNORE would also hide other errors
+			update: update,
+		}, nil
+	case fence.SQLite:
+		return statements{
+			schema: create + ` (name TEXT PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
+			load:   `SELECT sqlite_version() IS NULL` + row + `?`, // fails in the other dialects
+			insert: insert + `VALUES (?, ?, ?) ON CONFLICT DO NOTHING`,
+			update: update,
+		}, nil
+	}
+	return statements{}, fmt.Errorf("arbiter: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
+}
+
+var errReadOnly = errors.New("the session cannot write")
+
+func isReadOnly(err error) bool {
+	return errors.Is(err, errReadOnly) || matches(err, "25006", "Error 1290", "Error 1792", "Error 1836")
+}
+
+func isMissingTable(err error) bool { return matches(err, "42P01", "Error 1146", "no such table") }
+
+// isRolledBack reports whether a statement has lost against a concurrent one, and has changed nothing.
+func isRolledBack(err error) bool {
+	return matches(err, "40001", "40P01", "Error 1213", "Error 1020", "database is locked")
+}
+
+// isCreateConflict reports whether somebody else was creating the table. IF NOT EXISTS is not atomic in PostgreSQL.
+func isCreateConflict(err error) bool { return matches(err, "23505", "42P07", "42710") }
+
+// advice returns the cause and the cure of an error, or "".
+func advice(err error, dialect fence.Dialect) string {
+	switch {
+	case isReadOnly(err):
+		return "the database is read-only, so it may be a replica; connect to the primary: "
+	case matches(err, "42501", "Error 1142", "Error 1143"):
+		return "a right is missing; create the table with arbiter.Schema, and grant SELECT, INSERT and UPDATE on it to this user: "
+	case matches(err, "42P05", "26000"):
+		return "a connection pooler has lost a prepared statement; set default_query_exec_mode=exec for pgx, or binary_parameters=yes for lib/pq: "
+	case matches(err, "42703", "42601", "42883", "Error 1054", "Error 1064", "Error 1170", "Error 1273", "Error 1305",
+		"no such column", "no such function", "unrecognized token"):
+		return fmt.Sprintf("check that the database is %v, and that the table has the columns of arbiter.Schema: ", dialect)
+	}
+	return ""
+}
+
+// matches compares the SQLSTATE of PostgreSQL's drivers, and the text of the others, which have no method in common.
+func matches(err error, codes ...string) bool {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) && slices.Contains(codes, coded.SQLState()) {
+		return true
+	}
+	return err != nil && slices.ContainsFunc(codes, func(code string) bool {
+		return strings.Contains(code, " ") && strings.Contains(err.Error(), code)
+	})
+}

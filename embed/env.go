@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/base/auditfile"
 	"github.com/raftlock/raftlock/internal/base/bytesize"
 	"github.com/raftlock/raftlock/internal/base/parse"
@@ -96,6 +97,8 @@ func (c *Config) setField(field any, text string) (err error) {
 		*field, err = parse.Duration(text)
 	case *map[string]string:
 		*field, err = ParseCluster(text)
+	case *arbiter.Store:
+		*field, err = settings.ParseArbiter(text)
 	case *access.Func:
 		c.env.policy, err = openEnvPolicy(text)
 		*field = c.env.policy.authorize

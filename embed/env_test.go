@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/base/settings"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/kubetest"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
 )
 
@@ -91,6 +92,15 @@ func TestConfigFromEnvReadsEachVariable(t *testing.T) {
 	}
 }
 
+func TestConfigFromEnvReadsTheArbiter(t *testing.T) {
+	api := kubetest.Start(t, "billing")
+	api.Setenv()
+	cfg, err := configFrom(t, "JOIN=a:1", `ARBITER="kubernetes:billing"`, "ARBITER_GRACE=5m", "SERVICE_ACCOUNT_DIR="+api.Dir)
+	if err != nil || fmt.Sprint(cfg.Arbiter) != "Lease shop/billing" || cfg.ArbiterGrace != 5*time.Minute {
+		t.Errorf("the arbiter is %v, with a grace period of %v: %v", cfg.Arbiter, cfg.ArbiterGrace, err)
+	}
+}
+
 func TestConfigFromEnvDoesNotGuess(t *testing.T) {
 	text := secret.New()
 	for variables, want := range map[string]string{
@@ -102,6 +112,7 @@ func TestConfigFromEnvDoesNotGuess(t *testing.T) {
 		"JOIN=a:1 POLICY=missing.json":  "RAFTLOCK_POLICY:",
 		"JOIN=a:1 DATA_DIR=~bob/locks":  "RAFTLOCK_DATA_DIR:",
 		"JOIN=a:1 MEMORY=1,5GB":         "RAFTLOCK_MEMORY:",
+		"JOIN=a:1 ARBITER=billing":      "RAFTLOCK_ARBITER: want kubernetes:NAME",
 		"MEMORY=x LEAVE_TIMEOUT=20":     "RAFTLOCK_LEAVE_TIMEOUT:",
 		"JOIN=a:1 SECRET=" + text + "x": "RAFTLOCK_SECRET:",
 		"JOIN=a:1 SECRET_FILE=" + text:  "name of a file",
@@ -118,7 +129,7 @@ func TestConfigFromEnvSetsTheFieldOfEachSetting(t *testing.T) {
 	wantError(t, "write", os.WriteFile("Authorize", []byte("{}"), 0o600), nil)
 	for _, s := range settings.Member() {
 		isRead := s.Field == ""
-		for _, value := range []string{"1", "1s", "n=a:1", s.Field} {
+		for _, value := range []string{"1", "1s", "n=a:1", "kubernetes:a", s.Field} {
 			mode := "STANDALONE=1"
 			if s.Field == "Join" {
 				mode = "STANDALONE="

@@ -44,11 +44,11 @@ func Named(name string) (Setting, bool) {
 	return Setting{Name: name}, false
 }
 
-// all adds the variables without a flag of serve: the text of the secret, those of the other
+// all adds the variables without a flag of serve: the text of the secret, the service account, those of the other
 // commands, and those that the command gives to its child.
 func all() []Setting {
 	return append(Member(), []Setting{
-		{Name: "secret"},
+		{Name: "secret"}, {Name: "service-account-dir"},
 		{Name: "endpoints"}, {Name: "tls"}, {Name: "ca", Path: true}, {Name: "cert", Path: true}, {Name: "key", Path: true}, {Name: "server-name"},
 		{Name: "timeout"}, {Name: "wait"}, {Name: "ttl"}, {Name: "priority"}, {Name: "client-id"}, {Name: "kill-after"}, {Name: "linger"},
 		{Name: "lock"}, {Name: "token"}, {Name: "due"},
@@ -76,6 +76,8 @@ func Member() []Setting {
 		{Name: "ephemeral", Field: "Ephemeral", Usage: "with --join: the data directory is not persistent, so a voter leaves the cluster at shutdown"},
 		{Name: "auto-init", Field: "AutoInit", Usage: "bootstrap a cluster without raftlock init; safe only if --join lists every running instance"},
 		{Name: "init-pause", Field: "InitPause", Usage: "with --auto-init: recovery pause, during which a new cluster grants no locks; use the longest TTL of your programs"},
+		{Name: "arbiter", Field: "Arbiter", Usage: "with --ephemeral: the Lease that lets the cluster bootstrap and recover by itself, as `kubernetes:NAME` (docs/guides/arbiter.md)"},
+		{Name: "arbiter-grace", Field: "ArbiterGrace", Usage: "with --arbiter: how long locks keep working without the arbiter, and how long a cluster without a quorum waits to recover; default: 1m"},
 
 		{Name: "listen-peer", Field: "ListenPeer", Usage: "`address` to listen on for the other members; default: this member's in --initial-cluster"},
 		{Name: "listen-client", Field: "ListenClient", Default: "127.0.0.1:7001", Usage: "`address` to listen on for clients, host:port; with --join and no certificate files, there is no default, and clients use the peer port"},

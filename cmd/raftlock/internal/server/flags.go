@@ -17,7 +17,8 @@ import (
 func (s *Server) Register(cmd *cobra.Command) {
 	// These have no field in the configuration, or one that Run makes from their text.
 	own := map[string]any{
-		"initial-cluster": &s.cluster, "secret-file": &s.secretFile, "policy": &s.guarding.policy, "no-policy": &s.guarding.noPolicy, "audit-log": &s.guarding.audit,
+		"initial-cluster": &s.cluster, "arbiter": &s.arbiter,
+		"secret-file": &s.secretFile, "policy": &s.guarding.policy, "no-policy": &s.guarding.noPolicy, "audit-log": &s.guarding.audit,
 		"listen-health": &s.health, "listen-http": &s.http, "listen-api": &s.api, "log-level": &s.level, "log-format": &s.logFormat,
 	}
 	f := cmd.Flags()

@@ -1,11 +1,15 @@
 package server
 
 import (
+	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/raftlock/raftlock/internal/testutil/kubetest"
 )
 
 func TestServeCleansVariablesAndWarnsOfSlips(t *testing.T) {
@@ -31,6 +35,21 @@ func TestServeCleansVariablesAndWarnsOfSlips(t *testing.T) {
 	}
 	if !strings.Contains(log.String(), "did you mean RAFTLOCK_POLICY?") {
 		t.Errorf("the log is %q", &log)
+	}
+}
+
+func TestServeReadsTheArbiter(t *testing.T) {
+	kubetest.Start(t, "billing").Setenv()
+	for value, want := range map[string]string{"kubernetes:billing": "Lease shop/billing 5m0s <nil>", "billing": "--arbiter: want kubernetes:NAME", "": "<nil> 5m0s <nil>"} {
+		s, cmd := new(Server), new(cobra.Command)
+		s.Register(cmd)
+		if err := cmd.ParseFlags([]string{"--name=n1", "--data-dir=d", "--arbiter=" + value, "--arbiter-grace=5m"}); err != nil {
+			t.Fatal(err)
+		}
+		cfg, err := s.config(io.Discard)
+		if got := fmt.Sprintln(cfg.Arbiter, cfg.ArbiterGrace, err); !strings.Contains(got, want) {
+			t.Errorf("--arbiter=%s gives %s", value, got)
+		}
 	}
 }
 

@@ -31,6 +31,7 @@ import (
 type Server struct {
 	cfg          embed.Config
 	cluster      string
+	arbiter      string
 	secretFile   string
 	guarding     policyFlags
 	health, http string
@@ -65,6 +66,9 @@ func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 			return cfg, exit.New(exit.Failed, fmt.Errorf("--initial-cluster: does not name this member %q; it names %s", cfg.Name,
 				strings.Join(slices.Sorted(maps.Keys(cfg.InitialCluster)), ", ")))
 		}
+	}
+	if cfg.Arbiter, err = settings.ParseArbiter(s.arbiter); err != nil {
+		return cfg, exit.Misuse("--arbiter: %w", err)
 	}
 	if err := cmp.Or(s.checkHTTP("--listen-http", s.http), s.checkHTTP("--listen-api", s.api)); err != nil {
 		return cfg, err

@@ -27,6 +27,7 @@ import (
 	"github.com/raftlock/raftlock/group"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/prommetrics"
 	"github.com/raftlock/raftlock/schedule"
@@ -78,6 +79,7 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	synctest.Test(t, s.playDeadlock)
 	s.playNetwork(t)
 	s.playJoin(t)
+	s.playArbiter(t)
 	s.moved["raftlock_build_info"] = s.labels["raftlock_build_info"] != "" // the one constant
 	// These need only exist here. The tests of prommetrics check their values.
 	for _, name := range []string{"retries_total", "call_seconds", "call_seconds_max", "leader_redirects_total", "connections"} {
@@ -232,6 +234,23 @@ func (s *scrapes) playJoin(t *testing.T) {
 		s.scrape(t, "n2", prommetrics.NewMember(members["n2"]))
 		return s.moved["raftlock_two_clusters"] && s.moved["raftlock_failure_tolerance"]
 	})
+}
+
+// playArbiter uses made-up states, because the real ones take minutes to reach.
+func (s *scrapes) playArbiter(t *testing.T) {
+	for n := range 2 {
+		d := time.Duration(n) * time.Second
+		s.scrape(t, "arbiter", prommetrics.NewMember(arbiterState{
+			Grace: d, MandateLeft: d, FailingFor: d, Paired: n > 0, Off: n > 0, RecordsLeftOut: n,
+			LastTakeover: metrics.Takeover{Reason: "pair", At: time.Unix(int64(n), 0), Pause: d},
+		}))
+	}
+}
+
+type arbiterState metrics.Arbiter
+
+func (a arbiterState) Metrics(context.Context) metrics.Member {
+	return metrics.Member{Instance: metrics.Instance{Arbiter: (*metrics.Arbiter)(&a)}}
 }
 
 // playFaults moves what needs faults, or time.

@@ -24,7 +24,7 @@ const scrapeLimit = 3 * time.Second
 //
 // [docs/reference/metrics.md]: https://github.com/raftlock/raftlock/blob/main/docs/reference/metrics.md
 func NewMember(member Member) prometheus.Collector {
-	return newTable(member, "raftlock_", processMetrics, raftMetrics, lockMetrics, diskMetrics, networkMetrics, instanceMetrics)
+	return newTable(member, "raftlock_", processMetrics, raftMetrics, lockMetrics, diskMetrics, networkMetrics, instanceMetrics, arbiterMetrics)
 }
 
 // NewGRPC returns a collector of the calls that clients make to a member over the

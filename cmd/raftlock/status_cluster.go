@@ -27,7 +27,8 @@ import (
 // quorumAdvice follows the status of a cluster that has voters but no leader.
 const quorumAdvice = `No leader is reachable. If this lasts longer than an election, the quorum (more than half of the voters) is lost or cut off.
 To restore it, restart the missing voters with their data directories, or fix the network.
-If they are permanently lost, shut their machines down, and recover. DURATION is the longest TTL of your programs:
+A cluster with an arbiter recovers by itself after the grace period, if it can reach the arbiter.
+If the voters are permanently lost, shut their machines down, and recover. DURATION is the longest TTL of your programs:
   with --join:    raftlock recover --live --pause DURATION --dry-run
   fixed members:  stop ALL members, and run on each survivor: raftlock recover --data-dir DIR --pause DURATION --dry-run`
 
@@ -143,6 +144,8 @@ func (v *clusterView) print(out io.Writer) error {
 	case v.Leader == "" && v.Voters > 0:
 		lines = append(lines, "", quorumAdvice)
 	case v.Voters == 0:
+	case v.Voters == 2 && v.FailureTolerance == 1:
+		lines = append(lines, "Voters: 2. If one fails, the arbiter lets the other go on.")
 	case v.FailureTolerance == 0:
 		lines = append(lines, fmt.Sprintf("Voters: %d. The cluster loses its quorum if one more voter fails.", v.Voters))
 	default:

@@ -33,6 +33,8 @@ type Cluster struct {
 	Members []Member `json:"members"`
 	// MembersHidden is set if Members has only the one that was asked.
 	MembersHidden bool `json:"members_hidden,omitempty"`
+	// MandateLeft is how long the member that was asked may lead without its arbiter. It is 0 without a mandate.
+	MandateLeft float64 `json:"mandate_left_seconds,omitempty"`
 
 	Held            int32   `json:"held"`
 	Contested       int32   `json:"contested"`
@@ -117,6 +119,7 @@ type Waiter struct {
 
 func clusterOf(status *client.ClusterStatus) Cluster {
 	c := Cluster{Members: []Member{}, CountsHidden: status.LockStats == nil, verdict: verdict.Judge(verdict.Witness{Status: status})}
+	c.MandateLeft = seconds(c.verdict.MandateLeft)
 	if raft := status.RaftStatus; raft != nil {
 		c.Member, c.Leader, c.Term = raft.NodeID, raft.LeaderID, raft.Term
 	}

@@ -164,7 +164,8 @@ function show(view) {
   showHistory(view); // first, because it takes in the names of instances
   document.body.className = view.locks_error ? "stale-locks" : "";
   showVerdict(view.state, view.summary, view.findings.map((finding) => finding.text));
-  put($("#source"), view.member && `as seen by ${view.member}, term ${view.term}`);
+  const mandate = view.mandate_left_seconds ? `, the arbiter's mandate lasts ${span(view.mandate_left_seconds)}` : "";
+  put($("#source"), view.member && `as seen by ${view.member}, term ${view.term}${mandate}`);
   for (const key of ["held", "waiters", "grants_per_second", "expired_last_minute"]) {
     put($("#" + key), view.counts_hidden ? "–" : number(view[key]));
   }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
@@ -26,6 +27,10 @@ type Verdict struct {
 	// Voters counts a member that does not answer as one. FailureTolerance is how many more may fail.
 	Voters, FailureTolerance int
 	TwoClusters              bool
+	// MandateLeft is how long the witness may lead without its arbiter. It is 0 without a mandate.
+	MandateLeft time.Duration
+	// Paired: there are two voters, and the arbiter lets either go on alone.
+	Paired bool
 
 	Problems []Problem
 	// Warnings are the members' other notes, each after its member's name.
@@ -69,6 +74,7 @@ func Judge(witnesses ...Witness) Verdict {
 		}
 	}
 	v.FailureTolerance = max(0, serving-(v.Voters/2+1))
+	v.judgeArbiter(&best)
 	return v
 }
 

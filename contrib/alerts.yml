@@ -167,3 +167,32 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "TLS handshakes keep failing at the {{ $labels.side }} port of {{ $labels.instance }}."
+
+  - name: raftlock-arbiter
+    interval: 10s # the default grace period is only a minute
+    rules:
+      - alert: RaftlockArbiterFailing
+        expr: raftlock_arbiter_failing_seconds > raftlock_arbiter_grace_seconds / 6
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the arbiter. If no voter can, locks stop when the grace period ends."
+
+      - alert: RaftlockTakeoverMayHaveLost
+        expr: time() - max by (job, reason) (raftlock_arbiter_takeover_timestamp_seconds{lossy="true"}) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has recovered by a takeover ({{ $labels.reason }}), which may have lost locks or records."
+
+      - alert: RaftlockArbiterOff
+        expr: max by (job) (raftlock_arbiter_off) == 1
+        for: 30m # it is off during the rollout that turns it on or off
+        labels: {severity: warning}
+        annotations:
+          summary: "Not all members use the arbiter, so the cluster does not recover by itself."
+
+      - alert: RaftlockArbiterLeavesRecordsOut
+        expr: max by (job) (raftlock_arbiter_records_left_out) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} records of finished work do not fit into the arbiter's copy."

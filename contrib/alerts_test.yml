@@ -311,3 +311,54 @@ tests:
             exp_annotations: {summary: "2 items of the group failing have no owner."}
           - exp_labels: {severity: warning, job: raftlock, name: gone}
             exp_annotations: {summary: "9 items of the group gone have no owner."}
+
+  - name: the arbiter fails, and the alert follows the grace period
+    interval: 1m
+    input_series:
+      - {series: 'raftlock_arbiter_failing_seconds{job="short", instance="n1"}', values: 0 9 11 0}
+      - {series: 'raftlock_arbiter_grace_seconds{job="short", instance="n1"}', values: 60x3}
+      - {series: 'raftlock_arbiter_failing_seconds{job="long", instance="n1"}', values: 0 9 69 0}
+      - {series: 'raftlock_arbiter_grace_seconds{job="long", instance="n1"}', values: 600x3}
+    alert_rule_test:
+      - {alertname: RaftlockArbiterFailing, eval_time: 1m}
+      - alertname: RaftlockArbiterFailing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: short, instance: n1}
+            exp_annotations: {summary: "n1 cannot use the arbiter. If no voter can, locks stop when the grace period ends."}
+      - {alertname: RaftlockArbiterFailing, eval_time: 3m}
+
+  - name: a takeover loses nothing, and a later one may have
+    interval: 1m
+    input_series:
+      - {series: 'raftlock_arbiter_takeover_timestamp_seconds{job="raftlock", instance="n1", reason="pair", lossy="false"}', values: 0x4 stale}
+      - {series: 'raftlock_arbiter_takeover_timestamp_seconds{job="raftlock", instance="n2", reason="abandoned", lossy="true"}', values: _x5 300x70}
+      - {series: 'raftlock_arbiter_takeover_timestamp_seconds{job="raftlock", instance="n3", reason="abandoned", lossy="true"}', values: _x5 300x70}
+    alert_rule_test:
+      - {alertname: RaftlockTakeoverMayHaveLost, eval_time: 3m}
+      - alertname: RaftlockTakeoverMayHaveLost
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, reason: abandoned}
+            exp_annotations: {summary: "The cluster has recovered by a takeover (abandoned), which may have lost locks or records."}
+      - {alertname: RaftlockTakeoverMayHaveLost, eval_time: 70m}
+
+  - name: the arbiter stays off, and its copy is full
+    interval: 1m
+    input_series:
+      - {series: 'raftlock_arbiter_off{job="raftlock", instance="n1"}', values: 1x40}
+      - {series: 'raftlock_arbiter_off{job="staging", instance="s1"}', values: 1x10 0x30}
+      - {series: 'raftlock_arbiter_records_left_out{job="raftlock", instance="n1"}', values: 0x5 12x35}
+    alert_rule_test:
+      - {alertname: RaftlockArbiterOff, eval_time: 29m}
+      - alertname: RaftlockArbiterOff
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "Not all members use the arbiter, so the cluster does not recover by itself."}
+      - {alertname: RaftlockArbiterLeavesRecordsOut, eval_time: 10m}
+      - alertname: RaftlockArbiterLeavesRecordsOut
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock}
+            exp_annotations: {summary: "12 records of finished work do not fit into the arbiter's copy."}

@@ -2,25 +2,46 @@
 #
 #   raftlock secret | kubectl create secret generic raftlock-secret --from-file=secret=/dev/stdin
 #   kubectl apply -f kubernetes-join.yaml
-#
-# When the pods are running (none is ready before init):
-#
-#   kubectl exec deploy/raftlock -- /raftlock init --pause 30s --timeout 2m
+#   kubectl rollout status deploy/raftlock
 #   kubectl exec deploy/raftlock -- /raftlock status --cluster
 #
-# With one or two replicas, give init that number as --expect. prometheus-join.yml scrapes the metrics.
+# A Lease is the arbiter, so the cluster bootstraps and recovers by itself. prometheus-join.yml scrapes the metrics.
 apiVersion: v1
 kind: Service
 metadata:
   name: raftlock-peers
 spec:
   clusterIP: None
-  # No pod is ready before init, and init must see all of them.
+  # The pods must find each other before they are ready.
   publishNotReadyAddresses: true
   selector: {app: raftlock}
   ports:
     - {name: locks, port: 7101}
     - {name: https, port: 7201}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: raftlock
+---
+# The arbiter is one Lease, which the first pod creates.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: raftlock-arbiter
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [raftlock]
+    verbs: [get, create, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: raftlock-arbiter
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: raftlock-arbiter}
+subjects:
+  - {kind: ServiceAccount, name: raftlock}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -36,8 +57,8 @@ kind: Deployment
 metadata:
   name: raftlock
 spec:
-  # An eviction stops a pod before it starts the next. The fourth pod is the successor then.
-  replicas: 4
+  # Two also survive a failure, but only while the API server is up.
+  replicas: 3
   minReadySeconds: 15
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
@@ -54,7 +75,8 @@ spec:
     spec:
       # Kubernetes would set variables named RAFTLOCK_… for the service.
       enableServiceLinks: false
-      automountServiceAccountToken: false
+      serviceAccountName: raftlock
+      automountServiceAccountToken: true
       # 20 s for a successor, and 8 s to close.
       terminationGracePeriodSeconds: 40
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
@@ -75,9 +97,12 @@ spec:
             - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
             - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
             - {name: RAFTLOCK_EPHEMERAL, value: "true"} # the emptyDir goes with its pod
+            - {name: RAFTLOCK_ARBITER, value: "kubernetes:raftlock"}
+            # Locks stop if the API server is down for longer. A lost quorum also takes this long to heal.
+            - {name: RAFTLOCK_ARBITER_GRACE, value: "1m"}
             - {name: RAFTLOCK_LISTEN_HTTP, value: ":7201"}
             - {name: RAFTLOCK_LISTEN_HEALTH, value: ":7202"}
-            - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources below with it
+            - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources and the volume below with it
             # Keeps the voters on different nodes.
             - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             # For commands that you run with kubectl exec.
@@ -90,7 +115,7 @@ spec:
             httpGet: {path: /, port: health}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Only whether the process answers, so that it survives the wait for init.
+          # Only whether the process answers, because a restart does not bring back a quorum or the arbiter.
           startupProbe:
             httpGet: {path: /livez, port: health}
             periodSeconds: 2
@@ -98,8 +123,8 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: health}
           resources:
-            requests: {cpu: 100m, memory: 320Mi}
-            limits: {memory: 512Mi}
+            requests: {cpu: 100m, memory: 384Mi}
+            limits: {memory: 768Mi} # twice RAFTLOCK_MEMORY, plus the volume "data"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -108,5 +133,5 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
       volumes:
-        - {name: data, emptyDir: {}}
+        - {name: data, emptyDir: {medium: Memory, sizeLimit: 256Mi}} # as much as RAFTLOCK_MEMORY
         - {name: secret, secret: {secretName: raftlock-secret}}

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/kubetest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
@@ -95,6 +97,29 @@ func TestManifestsAreRestricted(t *testing.T) {
 	}
 }
 
+// apiServerFor allows the Lease that a manifest's Role grants to its pods.
+func apiServerFor(t *testing.T, file string) *kubetest.Server {
+	account := inContrib(t, file, `kind: ServiceAccount\nmetadata:\n  name: (\S+)`)[0]
+	inContrib(t, file, `serviceAccountName: `+account+`\n +automountServiceAccountToken: true`)
+	role := inContrib(t, file, `kind: Role, name: (\S+)\}\nsubjects:\n  - \{kind: ServiceAccount, name: `+account+`\}`)[0]
+	return kubetest.Start(t, inContrib(t, file, `kind: Role\nmetadata:\n  name: `+role+`\nrules:\n  - apiGroups: \[coordination.k8s.io\]\s+`+
+		`resources: \[leases\]\s+resourceNames: \[(\S+)\]\s+verbs: \[get, create, update\]`)[0])
+}
+
+func TestVolumesInMemoryFitIntoTheMemoryLimit(t *testing.T) {
+	for _, file := range []string{"kubernetes-join.yaml", "../examples/service/kubernetes.yaml", "../examples/service/kubernetes-voter.yaml"} {
+		mebibytes := func(before string) int {
+			n, err := strconv.Atoi(inContrib(t, file, before+`(\d+)Mi`)[0])
+			noError(t, err)
+			return n
+		}
+		budget, volume, limit := mebibytes(`RAFTLOCK_MEMORY, value: "`), mebibytes(`medium: Memory, sizeLimit: `), mebibytes(`limits: \{memory: `)
+		if volume < budget || limit < 2*budget+volume {
+			t.Errorf("%s has a budget of %d MiB, a volume of %d MiB, and a limit of %d MiB", file, budget, volume, limit)
+		}
+	}
+}
+
 // One pod runs with the variables of the manifest, on local addresses.
 func TestJoinManifestWorksAsWritten(t *testing.T) {
 	t.Parallel()
@@ -103,8 +128,10 @@ func TestJoinManifestWorksAsWritten(t *testing.T) {
 	scrape := inContrib(t, "prometheus-join.yml", `(?s)ca_file: (\S+), cert_file: (\S+), key_file: (\S+), server_name: (\S+)\}.*port: (\d+)`)
 	local := strings.NewReplacer("raftlock-peers:7101", testport.Reserve(t), ":"+scrape[4], https, ":7202", testport.Reserve(t),
 		"/secret/secret", secretFile, "/data/raftlock", t.TempDir())
+	api := apiServerFor(t, "kubernetes-join.yaml")
 	inPod := func(line string) *program {
 		p := newProgram(t, "", strings.Fields(line))
+		p.Env = append(p.Env, api.Env()...)
 		for _, v := range regexp.MustCompile(`name: (RAFTLOCK_\w+), value: "(.*?)"`).FindAllStringSubmatch(manifest, -1) {
 			p.Env = append(p.Env, v[1]+"="+local.Replace(v[2]))
 		}
@@ -112,12 +139,9 @@ func TestJoinManifestWorksAsWritten(t *testing.T) {
 	}
 	inPod("serve --leave-timeout 1ms").start()
 	kubectl := `#   kubectl exec \S+ -- ` + inContrib(t, "Dockerfile", `/out/raftlock (/\S+)`)[0] + ` (.*)\n`
-	lines := inContrib(t, "kubernetes-join.yaml", kubectl+kubectl)
-	if p := inPod(lines[0] + " --expect 1"); p.run() != 0 {
-		t.Fatalf("init: %s", &p.err)
-	}
+	status := inContrib(t, "kubernetes-join.yaml", kubectl)[0]
 	eventually(t, "a good status", func() bool {
-		p := inPod(lines[1])
+		p := inPod(status)
 		return p.run() == 0 && strings.Contains(p.out.String(), "loses its quorum if one more")
 	})
 
@@ -129,7 +153,7 @@ func TestJoinManifestWorksAsWritten(t *testing.T) {
 	answer, err := prometheus.Get("https://" + https + "/metrics")
 	noError(t, err)
 	defer answer.Body.Close()
-	if body, err := io.ReadAll(answer.Body); !strings.Contains(string(body), "raftlock_two_clusters 0") {
+	if body, err := io.ReadAll(answer.Body); !strings.Contains(string(body), "raftlock_two_clusters 0") || !strings.Contains(string(body), "raftlock_arbiter_grace_seconds 60") {
 		t.Errorf("the metrics are %.200q, %v", body, err)
 	}
 }

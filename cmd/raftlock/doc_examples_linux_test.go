@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -52,11 +53,11 @@ func TestLongPublishedAPIPage(t *testing.T) {
 	wantInOutput(t, output, "writing the report\n", "leader: standalone locks held: 0\n")
 }
 
-// billingPods imitates kubectl with four processes. Their variables and probes come from the manifest.
+// billingPods imitates kubectl with three processes. Their variables and probes come from the manifest.
 const billingPods = `
 manifest=$root/examples/service/kubernetes.yaml
-peers=127.0.0.1:7101,127.0.0.2:7101,127.0.0.3:7101,127.0.0.4:7101
-apis=(127.0.0.1:8080 127.0.0.2:8080 127.0.0.3:8080 127.0.0.4:8080) admins=(127.0.0.1:8081 127.0.0.2:8081 127.0.0.3:8081 127.0.0.4:8081)
+peers=127.0.0.1:7101,127.0.0.2:7101,127.0.0.3:7101
+apis=(127.0.0.1:8080 127.0.0.2:8080 127.0.0.3:8080) admins=(127.0.0.1:8081 127.0.0.2:8081 127.0.0.3:8081)
 variables() {
   sed -En 's/.*name: ([A-Z_]+), value: "([^"]*)".*/\1=\2/p' "$manifest" |
     sed "s/billing-peers:7101/$peers/; s/=:8080/=${apis[$1]}/; s/=:8081/=${admins[$1]}/; s,=/data,=pod$1,; s,=/secret,=secret,"
@@ -67,7 +68,7 @@ kubectl() {
   case "$*" in
   "create secret generic $(sed -n 's/.*secretName: \(.*\)}}/\1/p' "$manifest") --from-file=secret="*) mkdir secret; cp ${5##*=} secret/secret;;
   "apply -f examples/service/kubernetes.yaml")
-    for i in 0 1 2 3; do env $(variables $i) PAGE_PASSWORD=demo ./service & pods+=($!); done
+    for i in 0 1 2; do env $(variables $i) PAGE_PASSWORD=demo ./service & pods+=($!); done
     probe livenessProbe;;
   "exec deploy/billing -- /raftlock "*) retry env $(variables 0) raftlock "${@:5}";;
   "rollout status deploy/billing") probe readinessProbe;;
@@ -87,8 +88,8 @@ func TestLongFirstStepsPage(t *testing.T) {
 	t.Parallel()
 	needProgram(t, "curl")
 	blocks := shellBlocks(t, "../../docs/guides/first-steps.md")
-	if len(blocks) != 5 {
-		t.Fatalf("the page has %d shell blocks, and the test knows 5", len(blocks))
+	if len(blocks) != 4 {
+		t.Fatalf("the page has %d shell blocks, and the test knows 4", len(blocks))
 	}
 	t.Run("laptop", func(t *testing.T) {
 		const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 RAFTLOCK_ENDPOINTS=127.0.0.1:7001\n"
@@ -96,8 +97,9 @@ func TestLongFirstStepsPage(t *testing.T) {
 		wantInOutput(t, output, "billed\n", "sending reminders", "statements .*Berlin")
 	})
 	t.Run("Kubernetes", func(t *testing.T) {
-		t.Log(runInWorkspace(t, serviceShows+billingPods+blocks[2]+blocks[3]+pasted(blocks[4])+`
-for i in 0 1 2 3; do retry curl -fs -X POST ${apis[i]}/bills/ada; shows_jobs ${admins[i]}; done
+		api := "export '" + strings.Join(apiServerFor(t, "../examples/service/kubernetes.yaml").Env(), "' '") + "'\n"
+		t.Log(runInWorkspace(t, api+serviceShows+billingPods+blocks[2]+pasted(blocks[3])+`
+for i in 0 1 2; do retry curl -fs -X POST ${apis[i]}/bills/ada; shows_jobs ${admins[i]}; done
 shows 1 http://
 curl -fsSL -o page "$(grep -om1 'http://[^ ]*' screen)"
 interrupt

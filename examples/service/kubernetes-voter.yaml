@@ -1,5 +1,5 @@
-# A third voter for a service with two replicas. In kubernetes.yaml, set replicas to 2, and give
-# RAFTLOCK_JOIN and RAFTLOCK_ENDPOINTS the value that RAFTLOCK_JOIN has here. Apply both files before init.
+# A third voter for a service with two replicas, which then survives a failure even while the API server is down.
+# In kubernetes.yaml, set replicas to 2, and give RAFTLOCK_JOIN and RAFTLOCK_ENDPOINTS the value that RAFTLOCK_JOIN has here.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +30,8 @@ spec:
         config.linkerd.io/skip-inbound-ports: "7101"
         config.linkerd.io/skip-outbound-ports: "7101"
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: billing
+      automountServiceAccountToken: true
       terminationGracePeriodSeconds: 40
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       affinity:
@@ -50,6 +51,8 @@ spec:
             - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
             - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
             - {name: RAFTLOCK_EPHEMERAL, value: "true"}
+            - {name: RAFTLOCK_ARBITER, value: "kubernetes:billing"}
+            - {name: RAFTLOCK_ARBITER_GRACE, value: "1m"}
             - {name: RAFTLOCK_LISTEN_HEALTH, value: ":7202"}
             - {name: RAFTLOCK_MEMORY, value: "256MiB"}
             - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
@@ -61,8 +64,8 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
-            requests: {cpu: 100m, memory: 320Mi}
-            limits: {memory: 512Mi}
+            requests: {cpu: 100m, memory: 384Mi}
+            limits: {memory: 768Mi} # twice RAFTLOCK_MEMORY, plus the volume "data"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -71,5 +74,5 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
       volumes:
-        - {name: data, emptyDir: {}}
+        - {name: data, emptyDir: {medium: Memory, sizeLimit: 256Mi}} # as much as RAFTLOCK_MEMORY
         - {name: secret, secret: {secretName: billing-secret}}

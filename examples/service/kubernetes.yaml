@@ -14,12 +14,36 @@ metadata:
   name: billing-peers
 spec:
   clusterIP: None
-  # No pod is ready before init, and init must see all of them.
+  # The pods must find each other before they are ready.
   publishNotReadyAddresses: true
   selector: {app: billing}
   ports:
     - {name: locks, port: 7101}
     - {name: admin, port: 8081}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: billing
+---
+# The arbiter is one Lease, which the first pod creates.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: billing-arbiter
+rules:
+  - apiGroups: [coordination.k8s.io]
+    resources: [leases]
+    resourceNames: [billing]
+    verbs: [get, create, update]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: billing-arbiter
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: billing-arbiter}
+subjects:
+  - {kind: ServiceAccount, name: billing}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -35,8 +59,8 @@ kind: Deployment
 metadata:
   name: billing
 spec:
-  # An eviction stops a pod before it starts the next. The fourth pod is the successor then.
-  replicas: 4
+  # Two also survive a failure, but only while the API server is up.
+  replicas: 3
   minReadySeconds: 15
   strategy:
     rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
@@ -51,7 +75,8 @@ spec:
         config.linkerd.io/skip-inbound-ports: "7101"
         config.linkerd.io/skip-outbound-ports: "7101"
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: billing
+      automountServiceAccountToken: true
       # 5 s of preStop, the service's drain of 20 s, and 40 s for raftlock.
       terminationGracePeriodSeconds: 65
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
@@ -71,10 +96,13 @@ spec:
             - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
             - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
             - {name: RAFTLOCK_EPHEMERAL, value: "true"} # the emptyDir goes with its pod
+            - {name: RAFTLOCK_ARBITER, value: "kubernetes:billing"}
+            # Locks stop if the API server is down for longer. A lost quorum also takes this long to heal.
+            - {name: RAFTLOCK_ARBITER_GRACE, value: "1m"}
             - {name: API_ADDR, value: ":8080"}
             - {name: ADMIN_ADDR, value: ":8081"}
             - {name: GOMEMLIMIT, value: "320MiB"}
-            - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources below with it
+            - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources and the volume below with it
             # Keeps the voters on different nodes.
             - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             # For commands that you run with kubectl exec.
@@ -91,7 +119,7 @@ spec:
             httpGet: {path: /ready, port: admin}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Only whether the process answers, so that it survives the wait for init.
+          # Only whether the process answers, because a restart does not bring back a quorum or the arbiter.
           startupProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 2
@@ -100,8 +128,8 @@ spec:
             httpGet: {path: /livez, port: admin}
             timeoutSeconds: 5 # a traffic spike must not restart the pod
           resources:
-            requests: {cpu: 100m, memory: 320Mi}
-            limits: {memory: 512Mi}
+            requests: {cpu: 100m, memory: 384Mi}
+            limits: {memory: 768Mi} # twice RAFTLOCK_MEMORY, plus the volume "data"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -110,5 +138,5 @@ spec:
             - {name: data, mountPath: /data}
             - {name: secret, mountPath: /secret, readOnly: true}
       volumes:
-        - {name: data, emptyDir: {}}
+        - {name: data, emptyDir: {medium: Memory, sizeLimit: 256Mi}} # as much as RAFTLOCK_MEMORY
         - {name: secret, secret: {secretName: billing-secret}}

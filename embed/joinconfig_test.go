@@ -10,7 +10,10 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
@@ -26,6 +29,12 @@ func TestJoinRefusesBadSettings(t *testing.T) {
 		"set only one":           {Join: local, Standalone: true},
 		"passphrase":             {Join: local, Secret: "hunter2"},
 		"Join: is required":      {Name: "n1", Standalone: true, Zone: "a"},
+
+		"Arbiter: needs Ephemeral":    {Join: local, Arbiter: new(arbitertest.Memory)},
+		"Arbiter: needs Join":         {Name: "n1", Standalone: true, Arbiter: new(arbitertest.Memory)},
+		"ArbiterGrace: needs Arbiter": {Join: local, Ephemeral: true, ArbiterGrace: time.Minute},
+		"ArbiterGrace: must be":       {Join: local, Ephemeral: true, Arbiter: new(arbitertest.Memory), ArbiterGrace: time.Second},
+		"config: Arbiter: ":           {Join: local, Ephemeral: true, Arbiter: arbiter.SQL(nil, fence.PostgreSQL, "billing")},
 	} {
 		cfg.DataDir = t.TempDir()
 		if _, err := embed.Open(cfg); !strings.Contains(fmt.Sprint(err), want) {

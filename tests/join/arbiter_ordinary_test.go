@@ -3,6 +3,7 @@ package join
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -117,6 +118,9 @@ func TestArbiterDoesNothingOnAnOrdinaryDay(t *testing.T) {
 	for name, day := range ordinaryDays {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if testsize.Raced(!strings.Contains(name, "crash"), false) {
+				t.Skip("the race detector sees the same code on the day with a crash")
+			}
 			if with, without := failedOn(t, day, true), failedOn(t, day, false); with > without+2 {
 				t.Errorf("%d pieces of work have failed, and %d without an arbiter", with, without)
 			}

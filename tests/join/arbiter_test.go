@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/serve/verdict"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -170,6 +171,21 @@ func TestSurvivorOfAPairKeepsItsLocks(t *testing.T) {
 			s.keeps(remote)
 			s.Start("")
 			s.Settle()
+		})
+	}
+}
+
+// Other builds parse these notes, so their texts must stay.
+func TestStatusShowsTheMandateAndThePair(t *testing.T) {
+	for _, n := range []int{1, 2} {
+		arbitrated(t, n, func(t *testing.T, s *site) {
+			status, err := s.Settle()[0].Client().GetStatus(t.Context(), &client.GetStatusRequest{IncludeMembers: true})
+			check(t, err)
+			s.says(status.Health.Message, "; the arbiter's mandate lasts another ")
+			v := verdict.Judge(verdict.Witness{Status: status})
+			if v.Paired != (n == 2) || v.MandateLeft < arbiterGrace*3/4 || strings.Contains(status.Health.Message, "; with fewer than three voters") == v.Paired {
+				t.Errorf("%d voters: %+v", n, v)
+			}
 		})
 	}
 }

@@ -141,10 +141,16 @@ func (s countingStream) Recv() ([]byte, error) {
 type memoryDisk struct {
 	state  []byte
 	member *raftlock.MemoryStorage
+
+	needsMandate bool
+}
+
+func (d *memoryDisk) Save(state []byte, needsMandate bool) error {
+	d.state, d.needsMandate = state, needsMandate
+	return nil
 }
 
 func (d *memoryDisk) Load() ([]byte, error)           { return d.state, nil }
-func (d *memoryDisk) Save(state []byte, _ bool) error { d.state = state; return nil }
 func (d *memoryDisk) Open() (raftlock.Storage, error) { return d.member.Reopen(), nil }
 func (d *memoryDisk) Erase() error                    { d.member = raftlock.NewMemoryStorage(); return nil }
 func (d *memoryDisk) Close() error                    { return nil }

@@ -118,7 +118,7 @@ func TestInstanceDirOutlastsALackOfDescriptors(t *testing.T) {
 	must(t, err)
 	defer d.Close()
 	short.begin()
-	must(t, d.Save([]byte("{}")))
+	must(t, d.Save([]byte("{}"), false))
 	short.begin()
 	must(t, d.Erase())
 	short.begin()

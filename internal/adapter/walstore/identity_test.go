@@ -57,7 +57,7 @@ func TestIdentityFindsEveryFlippedByte(t *testing.T) {
 
 func TestIdentityOfANewerVersion(t *testing.T) {
 	more := []byte(`{"name":"n1","witness":true}`)
-	unknown, err := wrapIdentity(more)
+	unknown, err := wrapIdentity(identityFormat, more)
 	must(t, err)
 	format2 := fmt.Appendf(nil, `{"format":2,"crc32c":"%s","identity":%s}`+"\n", identityChecksum(2, more), more)
 	for name, file := range map[string][]byte{"field": unknown, "format": format2} {
@@ -65,7 +65,7 @@ func TestIdentityOfANewerVersion(t *testing.T) {
 			t.Errorf("newer %s: %v, want ErrUnknownFormat", name, err)
 		}
 	}
-	older, err := wrapIdentity([]byte(`{"name":"n1"}`)) // before there were other fields
+	older, err := wrapIdentity(identityFormat, []byte(`{"name":"n1"}`)) // before there were other fields
 	must(t, err)
 	if id, err := decodeIdentity(older); err != nil || id.Name != "n1" {
 		t.Errorf("older fields: %+v, %v", id, err)

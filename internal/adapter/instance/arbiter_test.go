@@ -1,0 +1,65 @@
+package instance
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+)
+
+// alone bootstraps a cluster of one instance through an arbiter, takes a lock, and kills the instance.
+func alone(t *testing.T) (s *site, disk *memoryDisk, withArbiter func(*Config), token int64) {
+	s, disk, store := newSite(t, "a"), &memoryDisk{member: raftlock.NewMemoryStorage()}, new(arbitertest.Memory)
+	withArbiter = func(c *Config) { c.Arbiter, c.Ephemeral = store, true }
+	in, err := s.open("a", disk, withArbiter)
+	s.check(err)
+	time.Sleep(5 * time.Minute)
+	got, err := in.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "kept", ClientID: "holder"})
+	s.check(errors.Join(err, in.Close()))
+	return s, disk, withArbiter, got.Lock.Version
+}
+
+func TestSeatWithAnArbiterDoesNotStartWithoutOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, withArbiter, token := alone(t)
+		if _, err := s.open("a", disk); !errors.Is(err, raftlock.ErrWrongCluster) || !disk.needsMandate {
+			t.Fatalf("%v; marked for older builds: %v", err, disk.needsMandate)
+		}
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		time.Sleep(5 * time.Second)
+		_, err = in.Client().Renew(t.Context(), &client.RenewRequest{LockID: "kept", ClientID: "holder", Version: token, NewTTL: time.Second})
+		s.check(err)
+	})
+}
+
+// The old voters may still have mandates, whatever the operator believes.
+func TestRecoveredDirectoryServesOnlyAfterATakeover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, withArbiter, token := alone(t)
+		old, id, err := logstate.Read(disk.member.Reopen())
+		s.check(err)
+		s.check(logstate.Continue(t.Context(), disk.member.Reopen(), logstate.Founder{Name: id.Name, Cluster: old.Header.Cluster},
+			logstate.Options{Now: time.Now(), Pause: new(time.Duration)}))
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		begun := time.Now()
+		held, err := client.Hold(t.Context(), in.Client(), "other", client.WithWait(time.Hour))
+		for err != nil && time.Since(begun) < 2*time.Minute {
+			time.Sleep(time.Second)
+			held, err = client.Hold(t.Context(), in.Client(), "other", client.WithWait(time.Hour))
+		}
+		s.check(err)
+		began := in.currentState().arbiter.known.Began
+		if time.Since(begun) < 90*time.Second || held.Token() <= token || began.Reason != autopilot.Abandoned || !began.FromLog {
+			t.Errorf("token %d after %v: %+v", held.Token(), time.Since(begun), began)
+		}
+		s.check(held.Release(t.Context()))
+	})
+}

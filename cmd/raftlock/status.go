@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
 func statusCommand() *cobra.Command {
@@ -79,6 +80,7 @@ type memberView struct {
 	refused  bool // it has answered, but not with its status
 	answered bool
 	counted  bool // Locks and Waiters are known: a policy may hide them
+	mandate  string
 }
 
 // peerView is a member as its leader sees it.
@@ -187,7 +189,9 @@ func (v *memberView) fill(status *client.ClusterStatus) {
 		if !v.Serving {
 			v.Problem = health.Message
 		} else {
-			_, v.Warning, _ = strings.Cut(health.Message, "; ")
+			var message string
+			message, v.mandate = verdict.CutMandate(health.Message)
+			_, v.Warning, _ = strings.Cut(message, "; ")
 		}
 	}
 }
@@ -196,7 +200,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 	rows := [][]string{{"ENDPOINT", "MEMBER", "ROLE", "LEADER", "TERM", "APPLIED", "LOCKS", "WAITERS", "UP", "VERSION", "STATE"}}
 	var behind [][]string
 	for _, v := range views {
-		state := strings.TrimSuffix("serving; "+v.Warning, "; ")
+		state := strings.TrimSuffix("serving"+v.mandate+"; "+v.Warning, "; ")
 		if !v.Serving {
 			state = "not serving: " + view.OrDash(v.Problem)
 		}

@@ -14,6 +14,12 @@ var mandateNote = regexp.MustCompile(`; the arbiter's mandate lasts another ([0-
 // A voter has this note unless a third voter or an arbiter covers a failure.
 const fragileNote = "with fewer than three voters"
 
+// CutMandate takes the note about the mandate out of a health message, because it is no warning.
+func CutMandate(message string) (rest, note string) {
+	note = mandateNote.FindString(message)
+	return strings.Replace(message, note, "", 1), note
+}
+
 func (v *Verdict) judgeArbiter(a *account) {
 	found := mandateNote.FindStringSubmatch(a.health.Message)
 	if found == nil {

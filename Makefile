@@ -214,6 +214,11 @@ explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bu
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
+.PHONY: diskless
+diskless: ## measure with an arbiter and data in memory, beside Redis without persistence (Linux, 6 minutes; ARGS=flags)
+	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 7 \
+		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile $(ARGS)
+
 .PHONY: busy-host
 busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis (40 minutes; ARGS=flags)
 	$(GO) -C bench run ./busyhost $(ARGS)

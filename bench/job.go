@@ -37,7 +37,8 @@ func runJob(ctx context.Context, text string) error {
 	if err := json.Unmarshal([]byte(text), &j); err != nil {
 		return fmt.Errorf("read %s: %w", jobVariable, err)
 	}
-	i := slices.Index(systemNames(), j.System)
+	systems := allSystems()
+	i := slices.Index(namesOf(systems), j.System)
 	if i < 0 {
 		return fmt.Errorf("%s names the unknown system %q", jobVariable, j.System)
 	}

@@ -67,10 +67,14 @@ func openJoined(in *instance, i int, addrs []string, shared string) (*embed.Memb
 		return nil, err
 	}
 	name := fmt.Sprint("n", i)
-	m, err := embed.Open(embed.Config{
+	cfg := embed.Config{
 		Name: name, DataDir: filepath.Join(in.dir, name), PeerListener: port,
 		Join: addrs, Secret: shared, AutoInit: true, InitPause: time.Millisecond,
-	})
+	}
+	if in.adjust != nil {
+		in.adjust(&cfg)
+	}
+	m, err := embed.Open(cfg)
 	if err == nil {
 		in.onClose(m.Close)
 	}

@@ -30,7 +30,7 @@ func run(ctx context.Context) (err error) {
 	}
 	var p plan
 	only := flag.String("targets", "", "measure only what these targets need: all, or some of "+strings.Join(targetNames(), ","))
-	names := flag.String("systems", strings.Join(systemNames(), ","), "the systems to measure")
+	names := flag.String("systems", strings.Join(namesOf(systems), ","), "the systems to measure")
 	workers := flag.String("workers", "1,64,256,1024", "how many workers acquire and release")
 	flag.IntVar(&p.refusers, "refusers", 256, "how many workers try a held lock; 0 leaves refusals out")
 	flag.IntVar(&p.rounds, "rounds", 3, "how often each figure is measured")
@@ -42,7 +42,7 @@ func run(ctx context.Context) (err error) {
 	flag.IntVar(&p.names, "names", 1_000_000, "over how many names the memory of Keep is measured, once; 0 leaves that out")
 	flag.DurationVar(&p.roundTrip, "roundtrip", 0, "add this round trip to each connection of raftlock, and leave the other systems out")
 	flag.StringVar(&p.against, "against", "", "also measure each row of raftlock as of this `commit`, which must have Join")
-	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; it must be on a real disk")
+	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; use a real disk, except for make diskless")
 	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has reference/benchmarks.md and pictures/")
 	flag.StringVar(&p.profiles, "profiles", "", "write a CPU profile of each measurement into this `directory`")
 	flag.StringVar(&p.cpuProfile, "cpuprofile", "", "run all systems in one process, and write its CPU profile to this `file`")

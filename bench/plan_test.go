@@ -15,7 +15,7 @@ import (
 // TestEverySystemGrantsAndRefuses runs make compare for a moment, on a copy of its page.
 // Any wrong answer of a system fails the run.
 func TestEverySystemGrantsAndRefuses(t *testing.T) {
-	chosen, err := chooseSystems(systemNames(), os.Stderr)
+	chosen, err := chooseSystems(namesOf(systems), os.Stderr)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,6 +52,9 @@ func startRedisServer(ctx context.Context, in *instance) (*redis.Client, error) 
 	}
 	server := exec.Command(redisServer, "--bind", host, "--port", port, "--dir", in.dir, "--tcp-backlog", "4096",
 		"--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", "--save", "")
+	if in.volatile {
+		server.Args = append(server.Args, "--appendonly", "no")
+	}
 	server.Stderr = os.Stderr
 	if err := server.Start(); err != nil {
 		return nil, err

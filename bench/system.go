@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
 )
 
 const (
@@ -79,7 +80,10 @@ var systems = []system{
 	{name: "etcd-remote", label: "etcd remote", family: "etcd", start: startEtcdRemote, processes: &processes{serveEtcd, dialEtcd}},
 }
 
-func systemNames() (names []string) {
+// allSystems also has those that a run leaves out by default.
+func allSystems() []system { return slices.Concat(systems, diskless) }
+
+func namesOf(systems []system) (names []string) {
 	for _, s := range systems {
 		names = append(names, s.name)
 	}
@@ -89,11 +93,11 @@ func systemNames() (names []string) {
 // chooseSystems returns the named systems, without those whose program or commit is missing.
 func chooseSystems(names []string, warnings io.Writer) (chosen []system, err error) {
 	for _, name := range names {
-		if !slices.Contains(systemNames(), name) {
-			return nil, fmt.Errorf("-systems: %q is none of %s", name, strings.Join(systemNames(), ", "))
+		if known := namesOf(allSystems()); !slices.Contains(known, name) {
+			return nil, fmt.Errorf("-systems: %q is none of %s", name, strings.Join(known, ", "))
 		}
 	}
-	for _, s := range systems {
+	for _, s := range allSystems() {
 		if !slices.Contains(names, s.name) {
 			continue
 		}
@@ -119,6 +123,9 @@ type instance struct {
 	workers   int           // the most that will call at once
 	callers   int           // of an overload; start may lower it
 	roundTrip time.Duration // added to each connection to raftlock
+
+	adjust   func(*embed.Config) // if set, it changes each instance with Join
+	volatile bool                // Redis stores nothing
 
 	// holdAs, if set, takes the locks of an overload.
 	holdAs func(ctx context.Context, caller int, lock string) (releaseFunc, error)

@@ -328,6 +328,9 @@ func (in *Instance) loadRecord(ctx context.Context) (r *autopilot.Record, versio
 	if r != nil {
 		err = r.Foreign(in.currentState().Cluster, in.cfg.Node.ClusterName)
 	}
+	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
+		err = fmt.Errorf("%v: %w", named, err)
+	}
 	in.update(func(k *knowledge) {
 		if k.arbiter.unreadable = err != nil; err != nil || r == nil {
 			return

@@ -43,11 +43,7 @@ type arbiterLog struct {
 
 func (a *arbitration) noteOutcome(err error) {
 	if err != nil {
-		name := "the arbiter"
-		if named, ok := a.cfg.Arbiter.(fmt.Stringer); ok {
-			name += " (" + named.String() + ")"
-		}
-		err = fmt.Errorf("cannot use %s: %s", name, input.Printable(err.Error(), 1000))
+		err = fmt.Errorf("cannot use the arbiter: %s", input.Printable(err.Error(), 1000))
 	}
 	a.update(func(k *knowledge) {
 		if k.arbiter.failure == nil {
@@ -176,7 +172,7 @@ func (in *Instance) arbiterNotes(k *knowledge) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%d records of finished work do not fit into the arbiter's record", v.LeftOut))
 	}
 	if t := v.Began; t.Lost() != "" && time.Since(t.At) < takeoverNoted {
-		notes = append(notes, fmt.Sprintf("%s took over at %s (%s), and may have lost %s", t.Instance, t.At.Format(time.RFC3339), t.Reason, t.Lost()))
+		notes = append(notes, fmt.Sprintf("%s took over at %s (%s), and may have lost %s", input.Printable(t.Instance, 100), t.At.Format(time.RFC3339), t.Reason, t.Lost()))
 	}
 	return notes
 }

@@ -40,7 +40,7 @@ func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at pos
 	fresh.Longest.TTL = a.cfg.InitPause
 	switch {
 	case obstacle != nil:
-	case !chans.IsClosed(a.unique), k.closing && k.seat == nil:
+	case !chans.IsClosed(a.unique), k.closing && (k.seat == nil || reason == autopilot.WasClosed):
 		obstacle = errors.New("this instance is starting or stopping")
 	case reason != autopilot.LastOfTwo:
 		record := &fresh

@@ -94,7 +94,7 @@ func (t Takeover) Lost() string {
 		return "all locks, and the job records of the last seconds"
 	case t.Reason == Abandoned, t.Reason == Manual:
 		return "the latest grants and job records"
-	case t.Reason == WasClosed && t.Pause > 0 && !t.FromLog:
+	case t.Reason == WasClosed && t.Pause > 0:
 		return "the locks that were held when the last voter stopped"
 	}
 	return ""

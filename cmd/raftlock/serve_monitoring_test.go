@@ -22,10 +22,14 @@ import (
 	"testing"
 	"time"
 
+	promclient "github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/prommetrics"
 	"github.com/raftlock/raftlock/schedule"
 )
 
@@ -454,7 +458,13 @@ func TestLongDashboardQueries(t *testing.T) {
 	secure, secureHTTP := newCrew(t, 1, "--peer-cert", own.cert, "--peer-key", own.key, "--peer-ca", own.ca), testport.Reserve(t)
 	secure.flags = append(secure.flags, "--listen-http", secureHTTP)
 	secure.start("n1")
-	api := startPrometheus(t, prometheus, c.http["n1"], c.http["n2"], c.http["n3"], secureHTTP)
+	// The arbiter's metrics need one more cluster.
+	_, members := openWithArbiter(t, 1)
+	registry := promclient.NewRegistry()
+	registry.MustRegister(prommetrics.NewMember(members[0]))
+	arbitrated := httptest.NewServer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	defer arbitrated.Close()
+	api := startPrometheus(t, prometheus, c.http["n1"], c.http["n2"], c.http["n3"], secureHTTP, arbitrated.Listener.Addr().String())
 
 	ctx, stop := context.WithTimeout(t.Context(), 5*patience)
 	var load sync.WaitGroup

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -63,6 +64,35 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 	// Only a leader asks an address again that was too slow for the first question.
 	noError(t, founders[other].Close())
 	awaitClusterStatus(t, 1, "PROBLEM: split brain: the addresses in Join belong to two clusters", with, "--endpoints", open(other, first, other).PeerAddr())
+}
+
+// openWithArbiter starts instances that bootstrap by themselves. It returns the flags that reach them.
+func openWithArbiter(t *testing.T, count int) (flags []string, members []*embed.Member) {
+	file, text := newSecretFile(t)
+	var join []string
+	for range count {
+		join = append(join, testport.Reserve(t))
+	}
+	store := &arbitertest.Memory{}
+	for _, addr := range join {
+		m, err := embed.Open(embed.Config{Join: join, ListenPeer: addr, Secret: text, DataDir: t.TempDir(), LeaveTimeout: 1,
+			Ephemeral: true, Arbiter: store, ArbiterGrace: 10 * time.Second})
+		noError(t, err)
+		t.Cleanup(func() { _ = m.Close() })
+		members = append(members, m)
+	}
+	return []string{"--secret-file=" + file, "--endpoints=" + strings.Join(join, ",")}, members
+}
+
+// The verdict reads both facts from the texts of a status.
+func TestStatusOfAPairWithAnArbiter(t *testing.T) {
+	t.Parallel()
+	flags, _ := openWithArbiter(t, 2)
+	awaitClusterStatus(t, 0, "Voters: 2. If one fails, the arbiter lets the other go on.", flags...)
+	eventually(t, "the page's view has the mandate", func() bool {
+		var out strings.Builder
+		return run(t.Context(), append([]string{"top", "--once", "--json"}, flags...), &out, &out) == 0 && strings.Contains(out.String(), `"mandate_left_seconds"`)
+	})
 }
 
 func TestClusterStatusOfFixedMembers(t *testing.T) {

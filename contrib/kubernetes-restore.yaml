@@ -8,7 +8,8 @@ metadata:
 spec:
   restartPolicy: Never
   enableServiceLinks: false
-  automountServiceAccountToken: false
+  serviceAccountName: raftlock
+  automountServiceAccountToken: true
   terminationGracePeriodSeconds: 40
   securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
   initContainers:
@@ -21,6 +22,7 @@ spec:
         - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
         - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
         - {name: RAFTLOCK_EPHEMERAL, value: "true"}
+        - {name: RAFTLOCK_ARBITER, value: "kubernetes:raftlock"}
         - {name: RAFTLOCK_MEMORY, value: "256MiB"}
         - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
       resources: &resources

@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -97,7 +96,7 @@ func TestLongFirstStepsPage(t *testing.T) {
 		wantInOutput(t, output, "billed\n", "sending reminders", "statements .*Berlin")
 	})
 	t.Run("Kubernetes", func(t *testing.T) {
-		api := "export '" + strings.Join(apiServerFor(t, "../examples/service/kubernetes.yaml").Env(), "' '") + "'\n"
+		api := "export " + exportable(apiServerFor(t, "../examples/service/kubernetes.yaml").Env()) + "\n"
 		t.Log(runInWorkspace(t, api+serviceShows+billingPods+blocks[2]+pasted(blocks[3])+`
 for i in 0 1 2; do retry curl -fs -X POST ${apis[i]}/bills/ada; shows_jobs ${admins[i]}; done
 shows 1 http://

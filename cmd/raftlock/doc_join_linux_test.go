@@ -51,14 +51,18 @@ func withRetries(block string) string {
 	return strings.ReplaceAll("\n"+block, "\nraftlock ", "\nretry raftlock ")
 }
 
+func exportable(variables []string) string { return "'" + strings.Join(variables, "' '") + "'" }
+
 // restorePod imitates kubectl for kubernetes-restore.yaml. That pod has the address of the first instance.
-func restorePod(t *testing.T) string {
+func restorePod(t *testing.T, arbiter bool) string {
 	commands := inContrib(t, "kubernetes-restore.yaml", `(?s)command: \[/(.*?)\].*command: \[/(.*?)\]`)
 	local := strings.NewReplacer(",", "", "/backup/", "backup/", "/data/raftlock", "pod", "/secret/secret", "lock.secret",
 		"raftlock-peers:7101", "10.0.0.1:7101,10.0.0.2:7101,10.0.0.3:7101")
 	env := "env "
 	for _, v := range regexp.MustCompile(`name: (\w+), value: "(.*?)"`).FindAllStringSubmatch(inContrib(t, "kubernetes-restore.yaml", `(?s)(.*)`)[0], -1) {
-		env += v[1] + "=" + local.Replace(v[2]) + " "
+		if arbiter || v[1] != "RAFTLOCK_ARBITER" {
+			env += v[1] + "=" + local.Replace(v[2]) + " "
+		}
 	}
 	return `kubectl() {
   case "$*" in
@@ -74,7 +78,7 @@ func restorePod(t *testing.T) string {
 `
 }
 
-// One cluster makes a backup, loses two voters, and then all disks: once on machines, and once in pods.
+// One cluster makes a backup, loses two voters, and then all disks: on machines, in pods, and in pods with an arbiter.
 func TestLongOperationsAndDisastersPages(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
@@ -86,7 +90,10 @@ func TestLongOperationsAndDisastersPages(t *testing.T) {
 		"until " + strings.TrimSpace(blocks[0]) + " 2>&1 | grep -e --gone | grep 10.0.0.2:7101; do sleep 0.2; done\n" +
 		withRetries(blocks[1]) + rejoined + "lose 1 2 3\n" +
 		strings.Replace(blocks[2], "30s", "1h", 1) + "start 1\n" + withRetries(blocks[6]) + rejoined + "lose 1 2 3\n" +
-		restorePod(t) + "RAFTLOCK_EPHEMERAL=true start 2 3\n" + blocks[3] + "retry has_three_voters\n" + blocks[4] + blocks[5] +
+		restorePod(t, false) + "RAFTLOCK_EPHEMERAL=true start 2 3\n" + blocks[3] + "retry has_three_voters\n" + blocks[4] + blocks[5] +
+		strings.Replace(rejoined, "start 2 3", "start 1", 1) + "lose 1 2 3\n" +
+		"export RAFTLOCK_EPHEMERAL=true RAFTLOCK_ARBITER=kubernetes:raftlock " + exportable(apiServerFor(t, "kubernetes-join.yaml").Env()) + "\n" +
+		restorePod(t, true) + blocks[3] + "retry token\nstart 2 3\nretry has_three_voters\n" + blocks[4] + blocks[5] +
 		strings.Replace(rejoined, "start 2 3", "start 1", 1) + "lose 1 2 3"
 	runScript(t, onLoopback(t, strings.NewReplacer("billing-peers", "10.0.0.1", "/var/lib/raftlock", "n1").Replace(script)))
 }

@@ -150,6 +150,9 @@ func TestArbiterBootstrapsAnyNumberOfInstances(t *testing.T) {
 			}
 			for _, i := range s.Instances() {
 				check(t, i.Probe(t.Context()))
+				if left := i.Metrics(t.Context()).Instance.Arbiter.MandateLeft; (left > 0) != (i.Role() == "voter") {
+					t.Errorf("a %s has a mandate of %v", i.Role(), left)
+				}
 			}
 		})
 	}
@@ -407,6 +410,64 @@ func TestManualRecoveryBeginsAGeneration(t *testing.T) {
 		s.Settle()
 		s.servesWithin(5 * time.Second)
 		s.beganBy(autopilot.Manual)
+	})
+}
+
+func TestManualRecoveryOfEmptyInstancesSkipsTheGracePeriod(t *testing.T) {
+	arbitrated(t, 2, func(t *testing.T, s *site) {
+		gone := s.Instances()
+		s.Kill(gone...)
+		fresh, begun := start(s.Deployment, 2), time.Now()
+		time.Sleep(time.Second)
+		check(t, fresh[0].Recover(t.Context(), 0, true, gone...))
+		s.servesWithin(15*time.Second - time.Since(begun))
+		s.beganBy(autopilot.Manual)
+	})
+}
+
+// Nobody could mark the record as off then, so the first instance with the setting must.
+func TestArbiterReturnsToAClusterThatWasRecoveredWithoutIt(t *testing.T) {
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		gone := s.Instances()
+		s.Arbiter().Down()
+		s.UseArbiter(false)
+		without := s.StartEphemeral("")
+		time.Sleep(3 * time.Second)
+		s.Kill(gone...)
+		time.Sleep(4 * time.Second)
+		check(t, without.Recover(t.Context(), 0, true, gone...))
+		s.Arbiter().Heal()
+		s.UseArbiter(true)
+		newcomer := s.Start("")
+		s.Settle()
+		s.Partition(newcomer)
+		time.Sleep(healTime)
+		s.says(s.health(newcomer), "the arbiter is off")
+		s.Heal()
+		s.Settle()
+		held := s.hold(s.remote, "kept", usualTTL)
+		s.Stop(without)
+		if s.keeps(held); s.record().Off {
+			t.Error("the arbiter is still off")
+		}
+	})
+}
+
+func TestTakeoverKeepsTheWorkOfVotersThatHaveLostTheArbiter(t *testing.T) {
+	arbitrated(t, 3, func(t *testing.T, s *site) {
+		once := func() bool {
+			ran, err := client.Once(t.Context(), s.remote, "once", 24*time.Hour, func(context.Context, int64) error { return nil })
+			check(t, err)
+			return ran
+		}
+		s.Arbiter().Cut(s.Instances()...)
+		time.Sleep(arbiterGrace / 2)
+		once()
+		s.Start("")
+		time.Sleep(arbiterGrace)
+		if s.servesWithin(healTime); s.record().Began.FromLog || once() {
+			t.Errorf("the work has run again after %+v", s.record().Began)
+		}
 	})
 }
 

@@ -1,7 +1,6 @@
 package instance
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -141,7 +140,7 @@ func (a *arbitration) isDue(k *knowledge) bool {
 		return true
 	case a.last.leads && k.view.Voters() == 2 && r != nil && !r.Off && r.Pair == autopilot.Pair{}:
 		return since >= 2*a.interval
-	case a.last.leads, !a.last.led:
+	case a.last.leads, !a.last.led, k.seat != nil && a.mandateLeft(k) == 0:
 		return since >= a.renewalInterval()
 	}
 	return k.seat != nil && since >= a.grace()/8 // a non-member needs no arbiter while it has a leader
@@ -167,18 +166,21 @@ func (a *arbitration) visitOnce() error {
 	a.watch.Saw(version, time.Now(), 2*a.renewalInterval())
 	k := a.currentState()
 	at := a.locate(&k) // the answer may have taken long
-	next, own := autopilot.Renewable(read, a.member(&k), a.freshRecord(k.Cluster))
+	m := a.member(&k)
+	next, own := autopilot.Renewable(read, m, a.freshRecord(k.Cluster))
 	isPair := at.alone && read != nil && read.Pair != autopilot.Pair{}
 	switch {
 	case !own && k.seat != nil && read != nil && k.Generation != 0 && read.Generation > k.Generation:
 		a.setMandate(k.seat, clock.Mark{}, replica.Mandate{})
 	case own && !isPair && (at.renews || k.seat != nil && read == nil && k.arbiter.known != nil):
 		return a.renew(k.seat, version, &next, at)
-	case own && at.led && !k.arbiter.proved && next.Off: // the rollout must not go on if it cannot write
+	case own && at.led && next.Off && (!k.arbiter.proved || read != nil && !read.Off): // a rollout must not go on if it cannot write
 		return a.swap(a.life.Ctx, version, &next)
+	case !own && m.LeaderLacks && read != nil && k.seat == nil:
+		return errors.New("the leader has no arbiter, but the record is of a later generation: if no other instances of this cluster run, delete the record")
 	}
 	if at.led {
-		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || read != nil && (!read.Off || !own) })
+		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || read != nil })
 		return nil
 	}
 	return a.tryTakeover(read, version, at)
@@ -186,6 +188,7 @@ func (a *arbitration) visitOnce() error {
 
 func (in *Instance) member(k *knowledge) autopilot.Member {
 	m := autopilot.Member{Generation: k.Generation, Roster: k.view.Index, Known: k.arbiter.known}
+	m.LeaderLacks = in.hasLeader(k) && k.view.Arbiter.Generation == 0
 	if m.Supersedes = k.arbiter.recovered; in.mandateLeft(k) > 0 {
 		m.Supersedes = k.Generation
 	}
@@ -195,7 +198,7 @@ func (in *Instance) member(k *knowledge) autopilot.Member {
 	}
 	m.Node = k.seat.identity().Incarnation
 	if slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Node == m.Node }) {
-		m.Generation = cmp.Or(m.Generation, k.view.Arbiter.Generation)
+		m.Generation = max(m.Generation, k.view.Arbiter.Generation)
 	}
 	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout())
 	defer cancel()

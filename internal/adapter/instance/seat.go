@@ -125,6 +125,9 @@ func (in *Instance) takeSeat(v *protocol.View) error {
 	if err := in.erase(); err != nil {
 		return err
 	}
+	if in.cfg.Arbiter != nil {
+		in.update(func(k *knowledge) { k.Generation = v.Arbiter.Generation }) // openSeat saves it
+	}
 	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "member", "why", "the leader has chosen it")
 	return in.openSeat(v.Seats, false)
 }

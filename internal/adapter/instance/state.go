@@ -47,7 +47,7 @@ type state struct {
 	HeardOf  uint64            `json:"heard_of,string,omitempty"`
 	Recovery autopilot.Attempt `json:"recovery,omitzero"`
 
-	// Arbiter is the ID of the record that it has read last. Generation is that of its seat, once that has had a mandate.
+	// Arbiter is the ID of the record that it has read last. Generation is that of its seat; 0 if that is not known.
 	Arbiter    uint64 `json:"arbiter,string,omitempty"`
 	Generation int64  `json:"generation,string,omitempty"`
 	// NeedsMandate: its seat has run with an arbiter. The others rely on that, also after a restart.

@@ -48,7 +48,7 @@ func (in *Instance) serveStep(step protocol.RecoveryStep) *protocol.Message {
 		if err != nil {
 			return &protocol.Message{Error: "it cannot read its log now: " + err.Error()}, nil
 		}
-		answer.Remains = &autopilot.Remains{Attempt: k.Recovery, Log: log, HasLeader: in.knowsLeader(&k)}
+		answer.Remains = &autopilot.Remains{Attempt: k.Recovery, Log: log, HasLeader: in.knowsLeader(&k), Work: in.unsavedWork(&k, &log)}
 		return answer, nil
 	})
 	if err != nil {
@@ -193,8 +193,8 @@ func (in *Instance) install(step *protocol.RecoveryStep) error {
 	if r := in.currentState().arbiter.known; r != nil && r.Cluster == step.Cluster {
 		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), r.Work.Beyond(&in.stoppedLog)
 		began := autopilot.Takeover{Reason: autopilot.Manual, Instance: in.Name(), At: options.Now.UTC(), Pause: step.Pause, FromLog: in.stoppedLog.Index != 0}
-		// TokenAbove covers the survivors' rosters. The operator has not vouched for a later generation.
-		if r.Generation <= step.TokenAbove {
+		// TokenAbove covers the survivors' rosters. The operator has not vouched for a later generation, unless they know none.
+		if r.Generation <= step.TokenAbove || in.stored.Roster == 0 && in.stoppedLog.Index == 0 {
 			generation = options.TokenAbove
 			in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = began, r.Generation })
 		}

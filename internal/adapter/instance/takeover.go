@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -36,6 +37,7 @@ func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at pos
 		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended
 	}
 	reason, obstacle := autopilot.MayTakeOver(read, c)
+	var asked []autopilot.Survivor
 	fresh := a.freshRecord(bootstrap.RandomID())
 	fresh.Longest.TTL = a.cfg.InitPause
 	switch {
@@ -47,7 +49,8 @@ func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at pos
 		if reason != autopilot.Bootstrap {
 			record = k.arbiter.known
 		}
-		obstacle = autopilot.Yields(k.ID, reason, record, a.findSurvivors())
+		asked = a.findSurvivors()
+		obstacle = autopilot.Yields(k.ID, reason, record, asked)
 	}
 	if a.update(func(k *knowledge) { k.arbiter.obstacle = obstacle }); obstacle != nil {
 		return nil
@@ -58,6 +61,7 @@ func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at pos
 	}
 	began := autopilot.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
 	next := autopilot.Successor(read, k.arbiter.known, fresh, &autopilot.Claim{Takeover: began, Index: from.log.Index, Left: from.survey, Random: bootstrap.RandomID()})
+	next.Work = autopilot.NewestWork(next.Work, asked)
 	if reason == autopilot.LastOfTwo && from.node != c.Alone || next.Generation > fsm.MaxTokenFloor {
 		err = errors.New("this instance has changed its role, or the recorded tokens are out of range")
 	} else {
@@ -217,13 +221,37 @@ func (in *Instance) markClosed() error {
 func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 	k := in.currentState()
 	r := k.arbiter.known
-	if !k.resigns || k.seat == nil || len(k.view.Seats) != 1 || k.view.Next.Action != autopilot.Wait || r == nil || r.Off || r.Work.LeftOut > 0 || k.arbiter.failure != nil {
+	if !k.resigns || k.seat == nil || r == nil || r.Off || r.Work.LeftOut > 0 || k.arbiter.failure != nil {
 		return false
 	}
+	// A voter that was just removed must hear of that, or it would wait for its own timeout.
+	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), func(c contact) bool { return c.Node != 0 || !c.Closing }) {
+		return false
+	}
+	left, err := k.seat.survey(ctx)
+	return err == nil && left.Lease == 0
+}
+
+// unsavedWork is for an instance that takes over, although this one has the better log.
+func (in *Instance) unsavedWork(k *knowledge, log *autopilot.Log) *autopilot.Work {
+	if !k.arbiter.unreadable || k.seat == nil || log.Index == 0 || in.knowsLeader(k) {
+		return nil
+	}
+	left, err := k.seat.survey(in.life.Ctx)
+	if err != nil {
+		return nil
+	}
+	return new(autopilot.CopyWork(log.Term, log.Index, left.Records))
+}
+
+func (s *seat) survey(ctx context.Context) (fsm.Survey, error) {
 	type table struct {
 		view fsm.View
 		now  command.Time
 	}
-	t, err := loop.Look(ctx, k.seat.loop, func(r *replica.Replica) table { return table{r.Table().View(), r.EstimatedTime()} })
-	return err == nil && t.view.Survey(t.now, replica.IsRecord).Lease == 0
+	t, err := loop.Look(ctx, s.loop, func(r *replica.Replica) table { return table{r.Table().View(), r.EstimatedTime()} })
+	if err != nil {
+		return fsm.Survey{}, err
+	}
+	return t.view.Survey(t.now, replica.IsRecord), nil
 }

@@ -38,6 +38,8 @@ type Member struct {
 	Generation int64
 	Roster     uint64 // the index of its roster
 	Node       uint64 // its raft id
+	// LeaderLacks: it follows a leader that has no arbiter.
+	LeaderLacks bool
 	// Supersedes is the highest generation whose record it may overwrite, or 0. While its mandate runs, that
 	// is its own: nobody can have taken it for abandoned. After a manual recovery, it is the one that the operator has ended.
 	Supersedes int64
@@ -54,6 +56,12 @@ func Renewable(read *Record, m Member, fresh Record) (next Record, ok bool) {
 	case read == nil && m.Known == nil:
 		next = fresh
 		next.Generation, next.Off = cmp.Or(m.Generation, int64(m.Roster)), true
+	case read != nil && !read.Off && m.LeaderLacks && int64(m.Roster) >= read.Generation: // an operator has recovered it without the arbiter
+		next = *read
+		next.Off, next.Pair = true, Pair{}
+		if int64(m.Roster) >= read.bound() {
+			next.Generation = int64(m.Roster)
+		}
 	case read == nil && m.Known.Generation <= m.Supersedes,
 		read != nil && read.Generation != m.Generation && read.Generation <= m.Supersedes,
 		read != nil && read.Generation == m.Generation && m.Known.IsAfter(read) && m.Known.Generation == m.Generation:

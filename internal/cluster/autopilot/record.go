@@ -90,8 +90,8 @@ type Takeover struct {
 // Lost says what the takeover may have lost, or is "".
 func (t Takeover) Lost() string {
 	switch {
-	case t.Reason == Abandoned && !t.FromLog:
-		return "all locks, and the job records of the last seconds"
+	case (t.Reason == Abandoned || t.Reason == Manual) && !t.FromLog:
+		return "all locks, and the job records that had not reached the arbiter"
 	case t.Reason == Abandoned, t.Reason == Manual:
 		return "the latest grants and job records"
 	case t.Reason == WasClosed && t.Pause > 0:
@@ -133,6 +133,16 @@ func CopyWork(term, index uint64, records []fsm.Record) Work {
 		w.Records = append(w.Records, one)
 	}
 	w.LeftOut = len(records) - len(w.Records)
+	return w
+}
+
+// NewestWork is the newest of a record's copy and those of the survivors.
+func NewestWork(w Work, asked []Survivor) Work {
+	for _, s := range asked {
+		if s.Work != nil && s.Log.Compare(&Log{Term: w.Term, Index: w.Index}) > 0 {
+			w = *s.Work
+		}
+	}
 	return w
 }
 

@@ -61,6 +61,8 @@ type Remains struct {
 	Attempt   Attempt `json:"attempt"`
 	Log       Log     `json:"log"`
 	HasLeader bool    `json:"has_leader,omitempty"`
+	// Work comes from a member that cannot reach its arbiter, and may have served since it last could.
+	Work *Work `json:"work,omitempty"`
 }
 
 // Survivor is what came of asking one address.
@@ -129,6 +131,9 @@ func (p *Plan) checkNeed(voters []Seat) error {
 		case slices.ContainsFunc(voters, func(v Seat) bool { return v.Node == s.Report.Node }):
 			running++
 		}
+	}
+	if running > len(voters)/2 && p.has(func(r *Report) bool { return r.ArbiterFails }) {
+		return errors.New("a quorum of the voters answers, but cannot use its arbiter: repair that, or stop all instances that have it")
 	}
 	if running > len(voters)/2 {
 		return fmt.Errorf("%d of %d voters answer, which is a quorum: check their disks, and the network between them", running, len(voters))

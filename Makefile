@@ -75,6 +75,14 @@ test-install: ## run the demo from a release archive, and after go install from 
 stores: ## test fence.DB and docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
 	$(GO) -C $(SQLROW) test -vet=off . -servers
 
+.PHONY: stores-galera
+stores-galera: ## test fence.DB on two Galera nodes (needs Debian's mariadb-server, galera-4 and rsync)
+	$(GO) -C $(SQLROW) test -vet=off -run '^TestGalera$$' . -servers -galera
+
+.PHONY: stores-mysql
+stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its mysqld)
+	$(GO) -C $(SQLROW) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
+
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)
 	scripts/long.sh 'testsize\.|clustertest\.' '$(RUN)'

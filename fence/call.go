@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -19,15 +20,16 @@ var (
 	errTokenGone = errors.New("the stored token was deleted or lowered")
 )
 
-// call is one call of Tx or Once.
+// call is one call of Tx, Once or Check.
 //
 // A new token is committed by itself, so that it survives a rollback of the work. The work's
-// transaction then holds a shared lock on the token's row, for which the next token has to wait.
+// transaction then holds a lock on the token, for which the next token has to wait.
 type call struct {
 	*DB
 	name  string
 	token int64
-	due   *time.Time // nil for Tx
+	due   *time.Time // nil except for Once
+	aside int64      // the due time of the run's row while the work runs
 }
 
 // eachName calls step with a call for each name, until one fails. The order is fixed, to prevent deadlocks.
@@ -65,6 +67,7 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 	if fn == nil {
 		return false, errors.New("fence: the function is nil")
 	}
+	c.aside = -2 - rand.Int64N(math.MaxInt64) // random, because an early commit leaves its row behind
 	var tx *transaction
 	passes := func(err error) bool { return !errors.Is(err, ErrStale) && (err == errTokenGone || isTransient(err)) }
 	err = retry(ctx, passes, func() (err error) {
@@ -90,49 +93,87 @@ func (c call) open(ctx context.Context) (*transaction, error) {
 	if err := c.eachName(func(c call) error { return c.storeToken(ctx) }); err != nil {
 		return nil, err
 	}
-	return c.begin(ctx, c.isolation, func(tx *sql.Tx) error { return c.admit(ctx, tx) })
+	return c.begin(ctx, c.isolation, func(tx *transaction) error { return c.admit(ctx, tx) })
 }
 
 // storeToken commits c.token if it is new, after all transactions with lower tokens have ended.
 func (c call) storeToken(ctx context.Context) error {
 	// This read takes no lock. In MySQL, locking a missing row would block its neighbours.
-	if stored, err := c.check(c.pool.QueryRowContext(ctx, c.sql.read, c.name)); err != nil || stored {
+	if stored, err := c.check(c.peek(ctx, c.sql.read, c.name)); err != nil || stored {
 		return err
 	}
 	level := sql.LevelReadCommitted
 	if c.dialect == SQLite {
 		level = sql.LevelDefault // its only one
 	}
-	tx, err := c.begin(ctx, level, func(tx *sql.Tx) error {
-		if _, err := tx.ExecContext(ctx, c.sql.queue, c.name); err != nil {
+	return c.waiters.do(ctx, c.name, c.pool.Stats().MaxOpenConnections, func(block bool) error {
+		tx, err := c.begin(ctx, level, func(tx *transaction) error { return c.raise(askOn(ctx, tx), block) })
+		if err != nil {
 			return err
 		}
-		// Another worker of this holder may have been first. Storing again would wait for its work.
-		stored, err := c.check(tx.QueryRowContext(ctx, c.sql.read, c.name))
-		if err == nil && !stored {
-			_, err = tx.ExecContext(ctx, c.sql.store, c.name, c.token)
-		}
-		return err
+		defer tx.close()
+		return tx.Commit()
 	})
+}
+
+// raise stores c.token in the open transaction. Without block, it returns errBusy instead of waiting.
+func (c call) raise(ask asker, block bool) error {
+	block = block || c.sql.try == ""
+	if block {
+		if _, err := ask(c.sql.queue, c.name); err != nil {
+			return err
+		}
+	}
+	// Another worker of this holder may have been first. Storing again would wait for its work.
+	if stored, err := c.check(ask(c.sql.read, c.name)); err != nil || stored {
+		return err
+	}
+	if !block {
+		if locked, err := ask(c.sql.try, c.name); err != nil && !isLocked(err) {
+			return err
+		} else if locked == 0 {
+			return errBusy
+		}
+	}
+	_, err := ask(c.sql.store, c.name, c.token)
+	return err
+}
+
+// hold checks that c.token is stored, and keeps it from changing until the transaction ends.
+func (c call) hold(ask asker, s session) (err error) {
+	switch {
+	case s.galera():
+		_, err = ask(c.sql.rewrite, c.name, c.name)
+	case c.sql.lock != "":
+		_, err = ask(c.sql.lock, c.name)
+	}
 	if err != nil {
 		return err
 	}
-	defer tx.close()
-	return tx.Commit()
+	stored, err := c.check(ask(c.sql.share, c.name))
+	if err == nil && !stored {
+		return errTokenGone
+	}
+	return err
 }
 
-// admit locks and checks the token, and records the due time.
-func (c call) admit(ctx context.Context, tx *sql.Tx) error {
-	err := c.eachName(func(c call) error {
-		stored, err := c.check(tx.QueryRowContext(ctx, c.sql.share, c.name))
-		if err == nil && !stored {
-			return errTokenGone
-		}
-		return err
-	})
-	if err != nil || c.due == nil {
+// admit prepares the transaction for the work.
+func (c call) admit(ctx context.Context, tx *transaction) error {
+	if err := c.eachName(func(c call) error { return c.hold(askOn(ctx, tx), tx.session) }); err != nil {
 		return err
 	}
+	if c.due != nil {
+		if err := c.claimRun(ctx, tx); err != nil {
+			return err
+		}
+	}
+	_, err := tx.ExecContext(ctx, c.sql.guard)
+	return err
+}
+
+// claimRun inserts the run, so that another call for the same due time waits. Where the work could
+// commit early, it then moves the row aside. The lock on the due time stays, but no run would be stored.
+func (c call) claimRun(ctx context.Context, tx *transaction) error {
 	result, err := tx.ExecContext(ctx, c.sql.record, c.name, c.due.UnixNano())
 	if err != nil {
 		return err
@@ -141,58 +182,48 @@ func (c call) admit(ctx context.Context, tx *sql.Tx) error {
 	if err == nil && inserted == 0 {
 		return errRepeat
 	}
+	if err == nil && c.sql.move != "" {
+		_, err = tx.ExecContext(ctx, c.sql.move, c.aside, c.name, c.due.UnixNano())
+	}
 	return err
 }
 
-// finish calls fn, and ends the transaction.
-func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
-	defer tx.close()
-	err := fn(tx)
-	if c.idle > 0 && time.Since(tx.begun) >= c.idle {
-		if err == nil {
-			_, err = tx.ExecContext(ctx, "SELECT 1") // a failed commit would leave the outcome unknown
-		}
-		if err != nil && tx.Rollback() != nil && ctx.Err() == nil {
-			tx.close()
-			return c.explainTimeout(ctx, err)
-		}
+// restoreRun moves the row of claimRun back.
+func (c call) restoreRun(ctx context.Context, tx *transaction) error {
+	if c.due == nil || c.sql.move == "" {
+		return nil
 	}
+	result, err := tx.ExecContext(ctx, c.sql.move, c.due.UnixNano(), c.name, c.aside)
 	if err != nil {
 		return err
 	}
-	if err := tx.Commit(); errors.Is(err, sql.ErrTxDone) && ctx.Err() == nil {
-		return fmt.Errorf("fence: commit the transaction for %q: %w (the function must not call Commit or Rollback)", c.name, err)
-	} else if err != nil {
-		return fmt.Errorf("fence: commit the transaction for %q: %w", c.name, withContext(ctx, err))
+	moved, err := result.RowsAffected()
+	if err == nil && moved == 0 { // the work has deleted it, in a clean-up of old runs
+		_, err = tx.ExecContext(ctx, c.sql.record, c.name, c.due.UnixNano())
 	}
-	return nil
+	return err
 }
 
-// explainTimeout is for a transaction that the database has rolled back. Drivers report only a broken connection.
-func (c call) explainTimeout(ctx context.Context, err error) error {
-	stale := c.eachName(func(c call) error {
-		_, err := c.check(c.pool.QueryRowContext(ctx, c.sql.read, c.name))
-		return err
-	})
-	if errors.Is(stale, ErrStale) {
-		return fmt.Errorf("%w: %w", stale, err)
-	}
-	return fmt.Errorf("fence: the transaction for %q was closed, probably after being idle for %v (see WithIdleTimeout): %w", c.name, c.idle, err)
-}
-
-// check reports whether row has c.token. A higher one is ErrStale.
-func (c call) check(row *sql.Row) (stored bool, _ error) {
-	greatest, err := scanToken(row)
+// check reports whether greatest, the stored token, is c.token. A higher one is ErrStale.
+func (c call) check(greatest int64, err error) (stored bool, _ error) {
 	if greatest > c.token {
 		return false, &StaleError{Resource: c.name, Token: c.token, Greatest: greatest}
 	}
 	return greatest == c.token, err
 }
 
-// scanToken returns 0 if there is no row.
-func scanToken(row *sql.Row) (token int64, err error) {
-	if err = row.Scan(&token); errors.Is(err, sql.ErrNoRows) {
+// asker runs a statement, and returns the number in its result, or 0 if there is no row.
+type asker func(query string, args ...any) (int64, error)
+
+func askOn(ctx context.Context, r runner) asker {
+	return func(query string, args ...any) (int64, error) {
+		return scanNumber(r.QueryRowContext(ctx, query, args...))
+	}
+}
+
+func scanNumber(row interface{ Scan(...any) error }) (n int64, err error) {
+	if err = row.Scan(&n); errors.Is(err, sql.ErrNoRows) {
 		return 0, nil
 	}
-	return token, err
+	return n, err
 }

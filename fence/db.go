@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
 // A DB runs fenced transactions on a SQL database. It stores the highest token of each lock in
-// a table of its own, and keeps nothing in memory. It is safe for concurrent use.
+// a table of its own, and keeps none in memory. It is safe for concurrent use. Share one DB for
+// each pool, because it limits how many of its callers occupy a connection while they wait.
 //
 // DB is for exclusive locks. The holders of a read lock or a semaphore have different
 // tokens at the same time, so all but the newest would get [ErrStale].
@@ -22,12 +24,16 @@ type DB struct {
 	sql     statements
 	and     []string // further names to check
 	invalid error    // of the arguments of NewDB
+
+	waiters   *waiters
+	variables *atomic.Pointer[[]string] // see variableNames
 }
 
 // NewDB returns a DB that uses the connections of db. It does not contact the database.
 // If an argument is invalid, every method returns an error that says so.
 func NewDB(db *sql.DB, dialect Dialect, opts ...Option) *DB {
 	d := &DB{pool: db, dialect: dialect, options: options{table: defaultTable, idle: defaultIdleTimeout}}
+	d.waiters, d.variables = newWaiters(), new(atomic.Pointer[[]string])
 	for _, opt := range opts {
 		opt(&d.options)
 	}
@@ -47,7 +53,7 @@ func Schema(dialect Dialect, opts ...Option) (string, error) {
 }
 
 // CreateTable creates the table of tokens and the table of [DB.Once], unless they exist.
-// Several processes may call it at the same time.
+// Several processes may call it at the same time. If both tables exist, it needs no right to create any.
 func (d *DB) CreateTable(ctx context.Context) error {
 	if d.invalid != nil {
 		return d.invalid
@@ -57,14 +63,20 @@ func (d *DB) CreateTable(ctx context.Context) error {
 			_, err := d.pool.ExecContext(ctx, statement)
 			return err
 		})
-		if err != nil {
+		if err != nil && !d.hasTables(ctx) { // the databases check rights before IF NOT EXISTS
 			return fmt.Errorf("fence: create table %s: %w", d.table, d.explain(ctx, err))
 		}
 	}
-	if _, err := scanToken(d.pool.QueryRowContext(ctx, d.sql.read, "")); err != nil { // the name may be that of another table
+	if _, err := d.peek(ctx, d.sql.read, ""); err != nil { // the name may be that of another table
 		return fmt.Errorf("fence: check the columns of table %s: %w", d.table, err)
 	}
 	return nil
+}
+
+func (d *DB) hasTables(ctx context.Context) bool {
+	_, tokens := d.peek(ctx, d.sql.read, "")
+	_, runs := d.peek(ctx, d.sql.noRuns)
+	return tokens == nil && runs == nil
 }
 
 // And returns a DB whose transactions also check their token for the given names. Use it when one
@@ -81,15 +93,15 @@ func (d *DB) And(names ...string) *DB {
 // seen a higher token, Tx returns [ErrStale] without calling fn.
 //
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
-// or if fn returns an error, which Tx then returns. If the commit itself returns an error, the
-// transaction may still have committed.
+// or if fn returns an error, which Tx then returns. If the commit gets no answer, the error
+// matches [ErrOutcomeUnknown].
 //
-// Transactions with the same token run in parallel, except in SQLite. The first one with a new
-// token waits for the open transactions of earlier holders; see [WithIdleTimeout].
+// Transactions with the same token run in parallel, except in SQLite and Galera. The first one with
+// a new token waits for the open transactions of earlier holders; see [WithIdleTimeout].
 //
-// fn must not end the transaction, because later statements would not be fenced. In MySQL, a
-// deadlock or a statement such as ALTER TABLE ends it, and in SQLite a cancelled write does.
-// So return the errors of your statements.
+// fn must close its rows, return the errors of its statements, and not end the transaction. In
+// MySQL, a deadlock or a statement such as TRUNCATE ends it, and in SQLite a cancelled write does.
+// Tx then returns [ErrTxEnded].
 //
 // A name has 1 to 256 bytes of UTF-8, without NUL. Names are compared byte by byte.
 func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.Tx) error) error {
@@ -101,8 +113,8 @@ func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.T
 // the transaction of fn. If that due time is already stored, it returns false and nil without calling fn.
 // Due times may come in any order, and must lie between 1970 and 2262.
 //
-// ran reports whether this call has committed. It is false with any error, even though a failed
-// commit may have taken effect. It is always safe to call Once again.
+// ran reports whether this call has committed. It is false with any error, even though the commit may
+// have taken effect after [ErrOutcomeUnknown]. It is safe to call Once again, except after [ErrTxEnded].
 func (d *DB) Once(ctx context.Context, name string, token int64, due time.Time, fn func(tx *sql.Tx) error) (ran bool, err error) {
 	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onTx(fn))
 }
@@ -126,10 +138,14 @@ func (d *DB) explain(ctx context.Context, err error) error {
 		_, err := d.pool.ExecContext(ctx, query)
 		return err == nil
 	}
-	switch {
-	case try("SELECT 1") && !try(d.sql.probe) && ctx.Err() == nil:
+	if try("SELECT 1") && !try(d.sql.probe) && ctx.Err() == nil {
 		return fmt.Errorf("the database is not %v; check the dialect given to NewDB: %w", d.dialect, err)
-	case isMissingTable(err):
+	}
+	return explainTables(ctx, err)
+}
+
+func explainTables(ctx context.Context, err error) error {
+	if isMissingTable(err) {
 		return fmt.Errorf("a table is missing; call CreateTable, or apply fence.Schema: %w", err)
 	}
 	return withContext(ctx, err)

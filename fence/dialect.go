@@ -1,8 +1,6 @@
 package fence
 
 import (
-	"database/sql/driver"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -36,12 +34,25 @@ func (d Dialect) String() string {
 type statements struct {
 	schema []string
 	probe  string // fails in every other dialect
-	read   string // (name) returns the token without locking it, and fails in every other dialect
-	queue  string // (name) waits for others who store a token, but not for those who share one
-	store  string // (name, token) waits for those who share the token, and raises it
-	share  string // (name) returns the token, and keeps it from changing until the transaction ends
+	noRuns string // fails unless the table of runs can be read
+
+	read  string // (name) returns the token without locking it, and fails in every other dialect
+	queue string // (name) waits for others who store a token, but not for those who share one
+	try   string // (name) takes the lock of store; returns 0 or fails with isLocked if it would wait; optional
+	store string // (name, token) waits for those who share the token, and raises it
+
+	lock    string // (name) precedes share; optional
+	rewrite string // (name, name) precedes share in Galera
+	share   string // (name) returns the token, which cannot change until the transaction ends
+
 	record string // (name, due) inserts a run, and affects no row if it exists
+	move   string // (new due, name, due) changes a run; empty if guard prevents an early commit
+
+	guard   string // creates an object that ends with the transaction
+	unguard string // removes it, and fails with isGuardGone if it has ended
 }
+
+const savepoint = "SAVEPOINT raftlock_fence"
 
 // runsSuffix names the table of Once. If runs were rows of the token table, jobs with
 // different names would abort each other at PostgreSQL's SERIALIZABLE.
@@ -53,32 +64,49 @@ func quoteTables(table, quote string) (tokens, runs string) {
 	return table + quote, table + runsSuffix + quote
 }
 
-// postgresStatements relies on the row lock for safety. An advisory lock adds fairness: FOR SHARE
-// overtakes a waiting UPDATE, so overlapping transactions of a stale holder would starve its successor.
+// postgresStatements shares a token with an advisory lock. FOR SHARE would write a multixact
+// for each transaction. Earlier releases take that row lock in addition to the same advisory locks.
+//
+// Each statement that CheckPgx uses returns a row, because pgx has its own error for none.
 func postgresStatements(table string, idle time.Duration) statements {
 	tokens, runs := quoteTables(table, `"`)
 	oid := `'` + tokens + `'::regclass::oid::bigint`
 	tokenKey, queueKey := `hashtextextended($1::text, `+oid+`)`, `hashtextextended($1::text, -`+oid+`)`
-	limit := ""
-	if idle > 0 {
-		const setting = `'idle_in_transaction_session_timeout'`
-		const current = `NULLIF(extract(epoch FROM current_setting(` + setting + `)::interval) * 1000, 0)`
-		limit = fmt.Sprintf(`set_config(%s, LEAST(%s, %d)::bigint::text, true), `, setting, current, roundUp(idle, time.Millisecond))
-	}
+	turn := func(lock string) string { return `WITH turn AS (SELECT ` + postgresLimits(idle) + lock + ` AS locked)` }
 	return statements{
 		schema: []string{
 			`CREATE TABLE IF NOT EXISTS ` + tokens + ` (name TEXT COLLATE "C" PRIMARY KEY, token BIGINT NOT NULL)`,
 			`CREATE TABLE IF NOT EXISTS ` + runs + ` (name TEXT COLLATE "C", due BIGINT, PRIMARY KEY (name, due))`,
 		},
-		probe: `SELECT pg_backend_pid()`,
-		read:  `SELECT token FROM ` + tokens + ` WHERE name = $1 AND pg_backend_pid() IS NOT NULL`,
-		queue: `SELECT ` + limit + `pg_advisory_xact_lock(` + queueKey + `)`,
+		probe:  `SELECT pg_backend_pid()`,
+		noRuns: `SELECT due FROM ` + runs + ` WHERE name = ''`,
+		read:   `SELECT COALESCE((SELECT token FROM ` + tokens + ` WHERE name = $1), 0) WHERE pg_backend_pid() IS NOT NULL`,
+		queue:  turn(`pg_advisory_xact_lock(`+queueKey+`)`) + ` SELECT 1 FROM turn`,
+		try:    turn(`pg_try_advisory_xact_lock(`+queueKey+`) AND pg_try_advisory_xact_lock(`+tokenKey+`)`) + ` SELECT locked::int FROM turn`,
 		store: `INSERT INTO ` + tokens + ` AS f (name, token) SELECT $1::text, $2::bigint FROM pg_advisory_xact_lock(` + tokenKey + `)` +
-			` ON CONFLICT (name) DO UPDATE SET token = GREATEST(f.token, excluded.token)`,
-		share: `WITH turn AS (SELECT ` + limit + `pg_advisory_xact_lock_shared(` + tokenKey + `))` +
-			` SELECT token FROM turn, ` + tokens + ` AS f WHERE name = $1 FOR SHARE OF f`,
+			` ON CONFLICT (name) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token`,
+		lock: turn(`pg_advisory_xact_lock_shared(`+tokenKey+`)`) + ` SELECT 1 FROM turn`,
+		// Above READ COMMITTED, the snapshot is older than the lock. If the row has changed since, the INSERT fails with 40001.
+		share: `WITH missing AS (INSERT INTO ` + tokens + ` (name, token) VALUES ($1, 0) ON CONFLICT DO NOTHING RETURNING token)` +
+			` SELECT COALESCE((SELECT token FROM missing), (SELECT token FROM ` + tokens + ` WHERE name = $1), 0)`,
 		record: `INSERT INTO ` + runs + ` (name, due) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
+		// A commit runs the query of an open WITH HOLD cursor. This one fails, so an early commit rolls back.
+		guard:   `DECLARE raftlock_fence NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('fence: the function must not commit')`,
+		unguard: `CLOSE raftlock_fence`,
 	}
+}
+
+const postgresFixedSnapshot = `SELECT (current_setting('transaction_isolation') IN ('repeatable read', 'serializable'))::int`
+
+// postgresLimits returns the start of a select list that lowers two timeouts for the transaction.
+// The second ends a client that has stopped reading a result. It exists since version 12.
+func postgresLimits(idle time.Duration) string {
+	if idle == 0 {
+		return ""
+	}
+	return fmt.Sprintf(`set_config(%[2]s, LEAST(NULLIF(extract(epoch FROM current_setting(%[2]s)::interval) * 1000, 0), %[1]d)::bigint::text, true),`+
+		` CASE WHEN current_setting(%[3]s, true) IS NOT NULL THEN set_config(%[3]s, LEAST(NULLIF(current_setting(%[3]s)::bigint, 0), %[1]d)::text, true) END, `,
+		roundUp(idle, time.Millisecond), `'idle_in_transaction_session_timeout'`, `'tcp_user_timeout'`)
 }
 
 // mysqlStatements queues on a row with an impossible due time, because MySQL's advisory locks outlive a transaction.
@@ -90,11 +118,19 @@ func mysqlStatements(table string) statements {
 			`CREATE TABLE IF NOT EXISTS ` + runs + ` (name VARBINARY(256), due BIGINT, PRIMARY KEY (name, due)) ENGINE = InnoDB`,
 		},
 		probe:  `SELECT connection_id()`,
+		noRuns: `SELECT due FROM ` + runs + ` WHERE name = ''`,
 		read:   `SELECT token FROM ` + tokens + ` WHERE name = ? AND connection_id() IS NOT NULL`,
 		queue:  `INSERT INTO ` + runs + ` (name, due) VALUES (?, -1) ON DUPLICATE KEY UPDATE due = due`,
 		store:  `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?) ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))`,
-		share:  `SELECT token FROM ` + tokens + ` WHERE name = ? LOCK IN SHARE MODE`,
-		record: `INSERT IGNORE INTO ` + runs + ` (name, due) VALUES (?, ?)`,
+		try:    `SELECT count(*) + 1 FROM ` + tokens + ` WHERE name = ? FOR UPDATE /*!80001 NOWAIT */ /*M!100300 NOWAIT */`,
+		// Galera replicates no locks, and no update that changes nothing. Negating the token twice
+		// makes the transaction conflict with a new token on any node.
+		rewrite: `INSERT INTO ` + tokens + ` (name, token) VALUES (?, 0), (?, 0) ON DUPLICATE KEY UPDATE token = -token`,
+		share:   `SELECT token FROM ` + tokens + ` WHERE name = ? LOCK IN SHARE MODE`,
+		record:  `INSERT IGNORE INTO ` + runs + ` (name, due) VALUES (?, ?)`,
+		move:    `UPDATE ` + runs + ` SET due = ? WHERE name = ? AND due = ?`,
+		guard:   savepoint,
+		unguard: `RELEASE ` + savepoint,
 	}
 }
 
@@ -108,37 +144,17 @@ func sqliteStatements(table string) statements {
 			`CREATE TABLE IF NOT EXISTS ` + tokens + ` (name TEXT PRIMARY KEY, token BIGINT NOT NULL) WITHOUT ROWID`,
 			`CREATE TABLE IF NOT EXISTS ` + runs + ` (name TEXT, due BIGINT, PRIMARY KEY (name, due)) WITHOUT ROWID`,
 		},
-		probe:  `SELECT sqlite_version()`,
-		read:   `SELECT token FROM ` + tokens + ` WHERE name = ? AND sqlite_version() IS NOT NULL`,
-		queue:  lock,
-		store:  `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET token = max(token, excluded.token)`,
-		share:  lock + ` RETURNING token`,
-		record: `INSERT INTO ` + runs + ` (name, due) VALUES (?, ?) ON CONFLICT DO NOTHING`,
+		probe:   `SELECT sqlite_version()`,
+		noRuns:  `SELECT due FROM ` + runs + ` WHERE name = ''`,
+		read:    `SELECT token FROM ` + tokens + ` WHERE name = ? AND sqlite_version() IS NOT NULL`,
+		queue:   lock,
+		store:   `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET token = max(token, excluded.token)`,
+		share:   lock + ` RETURNING token`,
+		record:  `INSERT INTO ` + runs + ` (name, due) VALUES (?, ?) ON CONFLICT DO NOTHING`,
+		move:    `UPDATE ` + runs + ` SET due = ? WHERE name = ? AND due = ?`,
+		guard:   savepoint,
+		unguard: `RELEASE ` + savepoint,
 	}
 }
 
 func roundUp(d, unit time.Duration) int64 { return int64((d + unit - 1) / unit) }
-
-// isTransient reports whether err is a serialization failure, a deadlock or a dead pooled connection.
-func isTransient(err error) bool {
-	return errors.Is(err, driver.ErrBadConn) || hasState(err, "40001") || hasState(err, "40P01") ||
-		hasText(err, "Error 1213") || hasText(err, "Error 1020")
-}
-
-// isCreateConflict reports whether somebody else was creating the table. IF NOT EXISTS is not atomic in PostgreSQL.
-func isCreateConflict(err error) bool {
-	return hasState(err, "23505") || hasState(err, "42P07") || hasState(err, "42710") || hasText(err, "database is locked")
-}
-
-func isMissingTable(err error) bool {
-	return hasState(err, "42P01") || hasText(err, "Error 1146") || hasText(err, "no such table")
-}
-
-// hasState reads the errors of PostgreSQL's drivers.
-func hasState(err error, state string) bool {
-	var coded interface{ SQLState() string }
-	return errors.As(err, &coded) && coded.SQLState() == state
-}
-
-// hasText reads the errors of the other drivers, which have no method in common.
-func hasText(err error, text string) bool { return strings.Contains(err.Error(), text) }

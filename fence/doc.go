@@ -13,6 +13,8 @@
 //		return fenced.Tx(ctx, name, token, func(tx *sql.Tx) error { … })
 //	})
 //
+// [DB.Check] and [CheckPgx] fence a transaction that another library has begun.
+//
 // A [Guard] does it for a resource that one process owns:
 //
 //	var guard fence.Guard // one for each process that owns the resource
@@ -60,7 +62,7 @@
 // The tests run each of these recipes.
 //
 //   - An HTTP service: [Guard.Handler], and the example with it.
-//   - sqlc, GORM, pgx, a single row, and Redis: [docs/guides/stores.md]. Tokens have 16
+//   - sqlc, sqlx, GORM, pgx, goose, a single row, and Redis: [docs/guides/stores.md]. Tokens have 16
 //     digits. They fit neither a 32-bit column nor a number that Lua prints.
 //   - A file: the example named file. The token is stored in the file, which is
 //     replaced atomically under a file lock.

@@ -14,6 +14,19 @@ var ErrStale = errors.New("fence: stale token")
 // not performed.
 var ErrInvalidToken = errors.New("fence: invalid token")
 
+// ErrTxEnded is returned by [DB.Tx] and its variants if the transaction has ended before the function
+// returned. The error also matches the function's own, if there is one. [DB.Once] has stored no run.
+//
+// Part of the work may have committed, so fix the function, and check the data before a retry. In
+// MySQL and SQLite, that is the work before an early commit. In PostgreSQL and SQLite, it is the
+// statements after the end, and these were not fenced.
+var ErrTxEnded = errors.New("fence: the transaction ended early")
+
+// ErrOutcomeUnknown is returned by [DB.Tx] and its variants if the commit may or may not have taken
+// effect, for example because the connection broke or the context ended during it. The error also
+// matches that cause. [DB.Once] is safe to repeat. Repeat Tx only if its function is idempotent.
+var ErrOutcomeUnknown = errors.New("fence: the outcome of the commit is unknown")
+
 // StaleError describes a rejected token. It wraps [ErrStale].
 type StaleError struct {
 	Resource string // the name of the resource

@@ -33,9 +33,9 @@ func WithTable(name string) Option { return func(o *options) { o.table = name } 
 // To use several levels, make a DB for each.
 func WithIsolation(level sql.IsolationLevel) Option { return func(o *options) { o.isolation = level } }
 
-// WithIdleTimeout makes the database abort a transaction that sends no statement for d, so that a
-// frozen holder does not block the next holder. It applies to a healthy holder too. The default is
-// 30 seconds, and zero sets no timeout. A shorter timeout of the connection stays in effect.
+// WithIdleTimeout makes the database abort a transaction that sends no statement for d, or
+// stops reading a result, so that a frozen holder does not block the next holder. It applies to a healthy holder too.
+// The default is 30 seconds, and zero sets no timeout. A shorter timeout of the connection stays in effect.
 //
 // MySQL rounds d up to whole seconds. SQLite has no such timeout.
 func WithIdleTimeout(d time.Duration) Option { return func(o *options) { o.idle = d } }

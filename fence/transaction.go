@@ -4,72 +4,82 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	"fmt"
+	"errors"
 	"time"
 )
 
 // transaction is a sql.Tx together with its connection.
 type transaction struct {
-	*sql.Tx
+	*sql.Tx // nil before it has begun
 	conn    *sql.Conn
+	session session
 	begun   time.Time
 	ctx     context.Context    // database/sql rolls back when it ends
 	abort   context.CancelFunc // ends ctx
-	restore func()             // undoes a change to the session; may be nil
 }
 
-// begin starts a transaction, and calls first in it. Unless there is an error, the caller must close it.
-func (d *DB) begin(ctx context.Context, level sql.IsolationLevel, first func(*sql.Tx) error) (ready *transaction, _ error) {
+// connect returns a connection in autocommit mode. Unless there is an error, the caller must close it.
+func (d *DB) connect(ctx context.Context) (*transaction, error) {
 	conn, err := d.pool.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
 	ctx, abort := context.WithCancel(ctx)
 	t := &transaction{conn: conn, begun: time.Now(), ctx: ctx, abort: abort}
-	defer func() {
-		if ready == nil {
-			t.close()
-		}
-	}()
-	if d.dialect == MySQL && d.idle > 0 {
-		if err := t.limitSession(ctx, roundUp(d.idle, time.Second)); err != nil {
-			return nil, err
-		}
+	t.session, err = d.readSession(ctx, conn)
+	if err == nil {
+		err = t.session.set(ctx, conn, variables{"autocommit": 1})
 	}
-	if t.Tx, err = conn.BeginTx(ctx, &sql.TxOptions{Isolation: level}); err != nil {
-		return nil, err
-	}
-	if err := first(t.Tx); err != nil {
+	if err != nil {
+		t.close()
 		return nil, err
 	}
 	return t, nil
 }
 
-// limitSession lowers MySQL's idle timeout until close. MySQL has no settings that end with a transaction.
-func (t *transaction) limitSession(ctx context.Context, seconds int64) error {
-	var before int64
-	if err := t.conn.QueryRowContext(ctx, "SELECT @@SESSION.wait_timeout").Scan(&before); err != nil || before <= seconds {
-		return err
+// peek runs a query that takes no lock, and leaves no transaction open.
+func (d *DB) peek(ctx context.Context, query string, args ...any) (int64, error) {
+	t, err := d.connect(ctx)
+	if err != nil {
+		return 0, err
 	}
-	set := func(seconds int64) error {
-		_, err := t.conn.ExecContext(ctx, fmt.Sprint("SET SESSION wait_timeout = ", seconds))
-		return err
+	defer t.close()
+	return askOn(ctx, t.conn)(query, args...)
+}
+
+// begin starts a transaction, and calls first in it. Unless there is an error, the caller must close it.
+func (d *DB) begin(ctx context.Context, level sql.IsolationLevel, first func(*transaction) error) (ready *transaction, _ error) {
+	t, err := d.connect(ctx)
+	if err != nil {
+		return nil, err
 	}
-	t.restore = func() {
-		if ctx.Err() != nil || set(before) != nil {
-			_ = t.conn.Raw(func(any) error { return driver.ErrBadConn }) // removes the connection from the pool
+	defer func() {
+		if ready == nil {
+			t.close()
 		}
+	}()
+	if t.Tx, err = t.conn.BeginTx(t.ctx, &sql.TxOptions{Isolation: level}); err != nil {
+		return nil, err
 	}
-	return set(seconds)
+	if err := t.session.set(ctx, t, t.session.inTransaction(ctx, d.idle)); err != nil {
+		return nil, err
+	}
+	if err := first(t); err != nil {
+		return nil, err
+	}
+	return t, nil
 }
 
 // close rolls back unless the transaction has ended, and returns the connection. It may be called again.
 func (t *transaction) close() {
+	var err error
 	if t.Tx != nil {
-		_ = t.Rollback() // fails after a commit, or with a dead connection
+		err = t.Rollback()
 	}
-	if t.restore != nil {
-		t.restore()
+	// Turning autocommit on again would commit a transaction that is still open.
+	ended := (err == nil || errors.Is(err, sql.ErrTxDone)) && t.ctx.Err() == nil
+	if t.session.changed() && (!ended || t.session.set(t.ctx, t.conn, t.session.initial) != nil) {
+		_ = t.conn.Raw(func(any) error { return driver.ErrBadConn }) // removes the connection from the pool
 	}
 	t.abort()
 	_ = t.conn.Close() // fails if the connection was discarded

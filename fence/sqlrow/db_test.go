@@ -32,6 +32,24 @@ var checks = []struct {
 	{"parallel", checkParallel, true},
 	{"once", checkOnce, true},
 	{"once in parallel", checkOnceInParallel, true},
+	{"check", checkCheck, true},
+	{"check waits", checkCheckWaits, true},
+	{"no multixacts", checkNoMultixacts, true},
+	{"rollout", checkRollout, false},
+	{"ended early", checkEndedEarly, false},
+	{"ignored failure", checkIgnoredFailure, false},
+	{"DDL in MySQL", checkDDLInMySQL, false},
+	{"deadlock in MySQL", checkDeadlockInMySQL, false},
+	{"pgx begins", checkPgxBegins, false},
+	{"open rows", checkOpenRows, false},
+	{"clean-up inside once", checkCleanUpInsideOnce, false},
+	{"unknown outcome", checkUnknownOutcome, false},
+	{"refused commit", checkRefusedCommit, false},
+	{"waiters leave the pool free", checkWaitersLeaveThePoolFree, false},
+	{"abandoned waits", checkAbandonedWaits, false},
+	{"autocommit off", checkAutocommitOff, false},
+	{"MySQL's session", checkMySQLSession, false},
+	{"no right to create", checkNoRightToCreate, false},
 	{"frozen holder", checkFrozenHolder, false},
 	{"session", checkSession, false},
 	{"raw", checkRaw, false},
@@ -64,6 +82,14 @@ func TestDB(t *testing.T) {
 		runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source}, levels...)
 		t.Run("found rows, serializable by default", func(t *testing.T) {
 			runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source + "?clientFoundRows=true&interpolateParams=true&tx_isolation='SERIALIZABLE'"})
+		})
+	})
+	t.Run("MySQL", func(t *testing.T) {
+		t.Parallel()
+		source := startMySQL(t)
+		runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source}, levels...)
+		t.Run("found rows, serializable by default", func(t *testing.T) {
+			runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source + "?clientFoundRows=true&interpolateParams=true&transaction_isolation='SERIALIZABLE'"})
 		})
 	})
 }
@@ -200,10 +226,8 @@ func checkSeveralNames(t *testing.T, s *shop) {
 // checkSuccessorWaits also checks that the old holder cannot starve its successor with further transactions.
 func checkSuccessorWaits(t *testing.T, s *shop) {
 	s.needsServer()
-	waiters := map[fence.Dialect]string{
-		fence.PostgreSQL: "SELECT (SELECT count(*) FROM pg_locks WHERE NOT granted)",
-		fence.MySQL:      "SELECT (SELECT count(*) FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT')",
-	}[s.dialect]
+	waiters := s.lockWaits()
+	s.await("SELECT 1 - (" + waiters + ")") // MySQL's count is cached
 	thaw := s.freeze(s.DB, "b", 1)
 	next, late, seen := make(chan error, 1), make(chan error, 1), 0
 	go func() {
@@ -298,7 +322,11 @@ func checkFrozenHolder(t *testing.T, s *shop) {
 	}))
 	must(t, s.Tx(s.ctx, "a", 2, nothing))
 	wantErr(t, overtaken(), fence.ErrStale)
-	s.exec("UPDATE raftlock_fences SET token = token WHERE name = 'alone'") // waits for the timeout
+	if s.dialect == fence.PostgreSQL { // both wait for the timeout
+		s.await("SELECT 1 - count(*) FROM pg_locks WHERE locktype = 'advisory'")
+	} else {
+		s.exec("UPDATE raftlock_fences SET token = token WHERE name = 'alone'")
+	}
 	wantText(t, alone(), "WithIdleTimeout")
 	s.wantRows("orders", 0)
 }
@@ -371,7 +399,7 @@ func checkRawAfterRollback(t *testing.T, s *shop) {
 	must(t, s.Tx(s.ctx, "a", 1, nothing))
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	pool := sql.OpenDB(&faulty{inner: s.pool.Driver(), source: s.source, afterInsert: cancel})
+	pool := sql.OpenDB(&faulty{inner: s.pool.Driver(), source: s.source, afterGuard: cancel})
 	defer pool.Close()
 	_, err := fence.NewDB(pool, s.dialect).RawOnce(ctx, "a", 1, monday, func(any) error { return s.never(nil) })
 	wantErr(t, err, context.Canceled)
@@ -417,6 +445,40 @@ func checkCreateTable(t *testing.T, s *shop) {
 		_, err := db.Once(s.ctx, "a", 2, monday, nothing)
 		must(t, err)
 		wantErr(t, db.Tx(s.ctx, "a", 1, s.never), fence.ErrStale)
+	}
+}
+
+func checkNoRightToCreate(t *testing.T, s *shop) {
+	s.needsServer()
+	user, source := "service@localhost", strings.Replace(s.source, "root@", "service@", 1)
+	if s.dialect == fence.PostgreSQL {
+		user, source = "service", s.source+" user=service"
+		s.exec("REVOKE CREATE ON SCHEMA public FROM PUBLIC")
+	}
+	s.exec("DROP USER IF EXISTS "+user, "CREATE USER "+user,
+		"GRANT SELECT, INSERT, UPDATE ON raftlock_fences TO "+user, "GRANT SELECT, INSERT, UPDATE ON raftlock_fences_runs TO "+user)
+	service := fence.NewDB(connect(t, s.driver, source), s.dialect)
+	must(t, service.CreateTable(s.ctx))
+	if ran, err := service.Once(s.ctx, "a", 1, monday, nothing); !ran || err != nil {
+		t.Errorf("Once = %v, %v", ran, err)
+	}
+	s.exec("DROP TABLE raftlock_fences_runs")
+	wantText(t, service.CreateTable(s.ctx), "denied")
+}
+
+// checkNoMultixacts overlaps transactions of one holder. With row locks, each would add a multixact.
+func checkNoMultixacts(t *testing.T, s *shop) {
+	s.needs(fence.PostgreSQL)
+	next := func() int64 {
+		s.exec("CHECKPOINT")
+		return s.number("SELECT next_multixact_id::text::bigint FROM pg_control_checkpoint()")
+	}
+	before := next()
+	for range workers {
+		defer s.freeze(s.DB, "a", 1)()
+	}
+	if used := next() - before; used != 0 {
+		t.Errorf("%d transactions have used %d multixacts", workers, used)
 	}
 }
 

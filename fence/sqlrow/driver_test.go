@@ -3,17 +3,19 @@ package sqlrow_test
 import (
 	"context"
 	"database/sql/driver"
+	"errors"
 	"strings"
 	"sync/atomic"
 )
 
-// faulty wraps a driver. Each fault happens once.
+// faulty wraps a driver. Each fault happens once, except afterCommit.
 type faulty struct {
 	inner       driver.Driver
 	source      string
 	lose        atomic.Bool // the answer to the next commit
 	beforeBegin func()
-	afterInsert func()
+	afterGuard  func()       // the last statement before the function
+	afterCommit func() error // replaces the answer to each commit
 }
 
 func (f *faulty) Driver() driver.Driver { return f.inner }
@@ -37,29 +39,18 @@ func (c faultyConn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.
 	return faultyTx{tx, c.faulty}, err
 }
 
-func (c faultyConn) Prepare(query string) (driver.Stmt, error) {
-	stmt, err := c.Conn.Prepare(query)
-	if hook := c.afterInsert; hook != nil && err == nil && strings.HasPrefix(query, "INSERT") {
-		c.afterInsert = nil
-		return faultyStmt{stmt, stmt.(driver.StmtExecContext), hook}, nil
+func (c faultyConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
+	result, err := c.Conn.(driver.ExecerContext).ExecContext(ctx, query, args)
+	if hook := c.afterGuard; hook != nil && (strings.HasPrefix(query, "SAVEPOINT") || strings.HasPrefix(query, "DECLARE")) {
+		c.afterGuard = nil
+		hook()
 	}
-	return stmt, err
+	return result, err
 }
 
 // With ResetSession and IsValid, database/sql keeps a connection open after it has rolled back for an ended context.
 func (faultyConn) ResetSession(context.Context) error { return nil }
 func (faultyConn) IsValid() bool                      { return true }
-
-type faultyStmt struct {
-	driver.Stmt
-	driver.StmtExecContext
-	afterClose func()
-}
-
-func (s faultyStmt) Close() error {
-	defer s.afterClose()
-	return s.Stmt.Close()
-}
 
 type faultyTx struct {
 	driver.Tx
@@ -67,6 +58,9 @@ type faultyTx struct {
 }
 
 func (tx faultyTx) Commit() error {
+	if tx.afterCommit != nil {
+		return errors.Join(tx.Tx.Commit(), tx.afterCommit())
+	}
 	if err := tx.Tx.Commit(); err != nil || !tx.lose.Swap(false) {
 		return err
 	}

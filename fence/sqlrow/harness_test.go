@@ -145,11 +145,36 @@ func (s *shop) needsServer() {
 	}
 }
 
+func (s *shop) needs(dialect fence.Dialect) {
+	if s.dialect != dialect {
+		s.t.Skip("only for", dialect)
+	}
+}
+
+// lockWaits returns a query for the number of sessions that wait for a lock.
+func (s *shop) lockWaits() string {
+	return map[fence.Dialect]string{
+		fence.PostgreSQL: "SELECT (SELECT count(*) FROM pg_locks WHERE NOT granted)",
+		fence.MySQL:      "SELECT (SELECT count(*) FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT')",
+	}[s.dialect]
+}
+
+// background calls fn in a goroutine, and returns a function that waits for its result.
+func (s *shop) background(fn func() error) (result func() error) {
+	done := make(chan error, 1)
+	go func() { done <- fn() }()
+	return sync.OnceValue(func() error { return <-done })
+}
+
 // freeze places an order, and keeps its transaction open until thaw.
 func (s *shop) freeze(db *fence.DB, name string, token int64) (thaw func() error) {
+	return s.freezeIn(db.Tx, name, token)
+}
+
+func (s *shop) freezeIn(inTx txFunc, name string, token int64) (thaw func() error) {
 	begun, resume, result := make(chan struct{}), make(chan struct{}), make(chan error, 1)
 	go func() {
-		result <- db.Tx(s.ctx, name, token, func(tx *sql.Tx) error {
+		result <- inTx(s.ctx, name, token, func(tx *sql.Tx) error {
 			err := order(token)(tx)
 			close(begun)
 			<-resume

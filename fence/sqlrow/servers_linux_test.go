@@ -1,6 +1,7 @@
 package sqlrow_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -12,9 +13,12 @@ import (
 	"time"
 )
 
-var servers = flag.Bool("servers", false, "start PostgreSQL, MariaDB and Redis from Debian's packages")
+var (
+	servers = flag.Bool("servers", false, "start PostgreSQL, PgBouncer, MariaDB and Redis from Debian's packages")
+	mysqld  = flag.String("mysqld", "", "with -servers, also start this program of Oracle's MySQL")
+)
 
-// server has the data and the Unix socket of one database. It opens no TCP port.
+// server has the data and the Unix socket of one database. It opens a loopback port only for tests that need TCP.
 type server struct {
 	t    testing.TB
 	dir  string
@@ -47,6 +51,13 @@ func (s *server) command(pattern string, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// run runs a command that prepares the server.
+func (s *server) run(pattern string, args ...string) {
+	if out, err := s.command(pattern, args...).CombinedOutput(); err != nil {
+		s.t.Fatalf("%s: %v\n%s", pattern, err, out)
+	}
+}
+
 // start runs cmd until the test ends, and waits until ping succeeds.
 func (s *server) start(cmd *exec.Cmd, stop os.Signal, ping func() error) {
 	var log strings.Builder
@@ -73,28 +84,58 @@ func (s *server) start(cmd *exec.Cmd, stop os.Signal, ping func() error) {
 }
 
 // startPostgreSQL returns the data source name. Only benchmarks wait for the disk.
-func startPostgreSQL(t testing.TB) string {
+func startPostgreSQL(t testing.TB) string { return startPostgreSQLAt(t, "", "5432") }
+
+// startPostgreSQLAt also listens on host, unless that is empty.
+func startPostgreSQLAt(t testing.TB, host, port string) string {
 	const bin = "/usr/lib/postgresql/*/bin/"
 	s := newServer(t)
-	if out, err := s.command(bin+"initdb", "--no-sync", "--no-locale", "-A", "trust", "-U", "postgres", "data").CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	source := "user=postgres dbname=postgres sslmode=disable host=" + s.dir
+	s.run(bin+"initdb", "--no-sync", "--no-locale", "-A", "trust", "-U", "postgres", "data")
+	source := "user=postgres dbname=postgres sslmode=disable port=" + port + " host=" + cmp.Or(host, s.dir)
 	_, fsync := t.(*testing.B)
-	s.start(s.command(bin+"postgres", "-D", "data", fmt.Sprint("--fsync=", fsync), "-h", "", "-k", s.dir), syscall.SIGINT, connect(t, "postgres", source).Ping)
+	s.start(s.command(bin+"postgres", "-D", "data", fmt.Sprint("--fsync=", fsync), "-h", host, "-p", port, "-k", s.dir), syscall.SIGINT, connect(t, "postgres", source).Ping)
 	return source
 }
 
-// startMariaDB returns the data source name.
-func startMariaDB(t testing.TB) string {
+// startPgBouncer pools the transactions for a source, and returns its own data source name.
+func startPgBouncer(t testing.TB, source string) string {
 	s := newServer(t)
+	config := "[databases]\npostgres = " + strings.Replace(source, "sslmode=disable ", "", 1) +
+		"\n[pgbouncer]\npool_mode = transaction\nauth_type = any\nignore_startup_parameters = extra_float_digits\nunix_socket_dir = " + s.dir + "\n"
+	must(t, os.WriteFile(filepath.Join(s.dir, "config"), []byte(config), 0o644))
+	pooled := "user=postgres dbname=postgres sslmode=disable port=6432 host=" + s.dir
+	s.start(s.command("/usr/sbin/pgbouncer", "config"), syscall.SIGKILL, connect(t, "postgres", pooled).Ping)
+	return pooled
+}
+
+// startMariaDB returns the data source name.
+func startMariaDB(t testing.TB) string { return startMariaDBWith(t) }
+
+func startMariaDBWith(t testing.TB, args ...string) string {
+	s := newServer(t)
+	s.run("/usr/bin/mariadb-install-db", "--no-defaults", "--datadir="+s.dir+"/data", "--force", "--auth-root-authentication-method=normal", "--skip-test-db")
+	return s.serveShop("/usr/sbin/mariadbd", args...)
+}
+
+// startMySQL returns the data source name of Oracle's MySQL.
+func startMySQL(t testing.TB) string {
+	if *mysqld == "" {
+		t.Skip("needs Oracle's MySQL: make stores-mysql")
+	}
+	s := newServer(t)
+	s.run(*mysqld, "--no-defaults", "--datadir="+s.dir+"/data", "--initialize-insecure")
+	return s.serveShop(*mysqld, "--mysqlx=OFF", "--sync-binlog=0")
+}
+
+func (s *server) serveShop(program string, args ...string) string {
 	socket := filepath.Join(s.dir, "socket")
 	source := "root@unix(" + socket + ")/"
-	admin := connect(t, "mysql", source)
-	s.start(s.command("/usr/sbin/mariadbd", "--no-defaults", "--datadir="+s.dir, "--socket="+socket,
-		"--skip-networking", "--skip-grant-tables", "--innodb-flush-log-at-trx-commit=0"), syscall.SIGTERM, admin.Ping)
-	_, err := admin.Exec("CREATE DATABASE shop")
-	must(t, err)
+	admin := connect(s.t, "mysql", source)
+	args = append([]string{"--no-defaults", "--datadir=" + s.dir + "/data", "--socket=" + socket, "--skip-networking", "--innodb-flush-log-at-trx-commit=0"}, args...)
+	s.start(s.command(program, args...), syscall.SIGTERM, func() error {
+		_, err := admin.Exec("CREATE DATABASE IF NOT EXISTS shop") // a Galera node answers pings before it has joined
+		return err
+	})
 	return source + "shop"
 }
 

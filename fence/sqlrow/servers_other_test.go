@@ -13,3 +13,8 @@ func startMariaDB(t testing.TB) string {
 	t.Skip("needs Debian's MariaDB")
 	return ""
 }
+
+func startMySQL(t testing.TB) string {
+	t.Skip("needs Linux")
+	return ""
+}

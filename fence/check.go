@@ -1,0 +1,103 @@
+package fence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+)
+
+var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transaction could miss the previous holder's writes; " +
+	"store the new token first, by calling Tx with an empty function")
+
+// Check fences a transaction that the caller has begun, for example with sqlx, GORM or a migration
+// tool. Call it first in the transaction, outside any savepoint, and roll back if it fails. It
+// returns [ErrStale] if the database has seen a higher token. It uses no other connection.
+//
+// After Check has returned nil, no transaction with a lower token for that name commits while tx
+// is open, nor after tx has committed. None with a higher token passes its check before tx has ended.
+//
+// That is weaker than [DB.Tx]. A new token is stored in tx, so a rollback forgets it, and the
+// previous holder can commit again. To prevent that, first call Tx once with an empty function.
+// PostgreSQL's REPEATABLE READ and SERIALIZABLE need that call, and Check fails without it.
+// Check does not notice if tx ends early, and retries no deadlock or serialization failure.
+//
+// In MySQL and SQLite, Check sets no idle timeout, and all transactions for the name wait for tx.
+// In PostgreSQL, those with the same token wait only until the token has been committed.
+func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) error {
+	c := call{DB: d, name: name, token: token}
+	if err := c.validateCheck(tx == nil); err != nil {
+		return err
+	}
+	s, err := d.readSession(ctx, tx)
+	if err != nil {
+		return c.explainCheck(ctx, err)
+	}
+	ask := askOn(ctx, tx)
+	return c.explainCheck(ctx, c.eachName(func(c call) error {
+		if d.dialect == PostgreSQL {
+			return c.checkPostgres(ask)
+		}
+		// A plain read would come with a snapshot from before the wait for the previous holder.
+		store := d.sql.store
+		if d.dialect == MySQL { // only MariaDB can limit the wait without a change to the caller's session
+			store = fmt.Sprintf("/*M!100102 SET STATEMENT %s = %d FOR */ %s", lockWait, s.lockWait(ctx), store)
+		}
+		if _, err := ask(store, c.name, token); err != nil {
+			return err
+		}
+		return c.hold(ask, s)
+	}))
+}
+
+// PgxTx is the part of pgx.Tx that [CheckPgx] needs. Commit is never called. It keeps a pool or
+// a plain connection from being passed by mistake.
+type PgxTx[Row any] interface {
+	QueryRow(ctx context.Context, sql string, args ...any) Row
+	Commit(ctx context.Context) error
+}
+
+// CheckPgx is [DB.Check] for a pgx.Tx. It is a function because a method cannot have type parameters.
+func CheckPgx[Row interface{ Scan(...any) error }](ctx context.Context, d *DB, tx PgxTx[Row], name string, token int64) error {
+	c := call{DB: d, name: name, token: token}
+	if err := c.validateCheck(tx == nil); err != nil {
+		return err
+	}
+	if d.dialect != PostgreSQL {
+		return fmt.Errorf("fence: CheckPgx needs a DB for PostgreSQL, not for %v", d.dialect)
+	}
+	ask := func(query string, args ...any) (int64, error) { return scanNumber(tx.QueryRow(ctx, query, args...)) }
+	return c.explainCheck(ctx, c.eachName(func(c call) error { return c.checkPostgres(ask) }))
+}
+
+func (c call) validateCheck(missing bool) error {
+	if missing {
+		return errors.New("fence: the transaction is nil")
+	}
+	return c.eachName(call.validate)
+}
+
+func (c call) checkPostgres(ask asker) error {
+	stored, err := c.check(ask(c.sql.read, c.name))
+	if err != nil {
+		return err
+	}
+	if !stored {
+		if fixed, err := ask(postgresFixedSnapshot); err != nil {
+			return err
+		} else if fixed == 1 {
+			return errOldSnapshot
+		}
+		if err := c.raise(ask, true); err != nil {
+			return err
+		}
+	}
+	return c.hold(ask, session{})
+}
+
+func (c call) explainCheck(ctx context.Context, err error) error {
+	if err == nil || errors.Is(err, ErrStale) {
+		return err
+	}
+	return fmt.Errorf("fence: check the token for %q: %w", c.name, explainTables(ctx, err))
+}

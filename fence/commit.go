@@ -1,0 +1,74 @@
+package fence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// finish calls fn, and ends the transaction.
+func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
+	defer tx.close()
+	failure := fn(tx)
+	if failure != nil && c.dialect == MySQL && isConflict(failure) {
+		return failure // a deadlock has rolled back, and fn has noticed
+	}
+	_, err := tx.ExecContext(ctx, c.sql.unguard)
+	switch {
+	case err != nil && ctx.Err() == nil && (isGuardGone(err) || failure == nil && isAborted(err)):
+		return c.endedEarly(failure, err)
+	case failure != nil:
+		return c.explainTimeout(ctx, tx, failure)
+	case err != nil && ctx.Err() == nil && !isConflict(err): // drivers report a busy connection as a broken one
+		return c.explainTimeout(ctx, tx, fmt.Errorf("%w (the connection broke, or the function did not close its rows)", c.notCommitted(ctx, err)))
+	case err != nil:
+		return c.notCommitted(ctx, err)
+	}
+	if err := c.restoreRun(ctx, tx); err != nil {
+		return c.notCommitted(ctx, err)
+	}
+	return c.commit(ctx, tx)
+}
+
+func (c call) endedEarly(failure, err error) error {
+	if failure != nil {
+		err = failure
+	}
+	return fmt.Errorf("%w for %q (the function must return the errors of its statements, and must not commit, roll back, or run DDL in MySQL): %w", ErrTxEnded, c.name, err)
+}
+
+func (c call) commit(ctx context.Context, tx *transaction) error {
+	if err := ctx.Err(); err != nil {
+		return c.notCommitted(ctx, err)
+	}
+	switch err := tx.Commit(); {
+	case err == nil:
+		return nil
+	case errors.Is(err, sql.ErrTxDone) || isRefusedCommit(err):
+		return c.notCommitted(ctx, err)
+	default:
+		return fmt.Errorf("%w for %q: %w", ErrOutcomeUnknown, c.name, withContext(ctx, err))
+	}
+}
+
+func (c call) notCommitted(ctx context.Context, err error) error {
+	return fmt.Errorf("fence: commit the transaction for %q: %w", c.name, withContext(ctx, err))
+}
+
+// explainTimeout adds the cause to err if the database has closed an idle transaction. Drivers report only a broken connection.
+func (c call) explainTimeout(ctx context.Context, tx *transaction, err error) error {
+	if c.idle == 0 || time.Since(tx.begun) < c.idle || tx.Rollback() == nil || ctx.Err() != nil {
+		return err
+	}
+	tx.close()
+	stale := c.eachName(func(c call) error {
+		_, err := c.check(c.peek(ctx, c.sql.read, c.name))
+		return err
+	})
+	if errors.Is(stale, ErrStale) {
+		return fmt.Errorf("%w: %w", stale, err)
+	}
+	return fmt.Errorf("fence: the transaction for %q was closed, probably after being idle for %v (see WithIdleTimeout): %w", c.name, c.idle, err)
+}

@@ -1,0 +1,50 @@
+package fence
+
+import (
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"strings"
+)
+
+// isTransient reports whether err is a conflict or a dead pooled connection.
+func isTransient(err error) bool { return errors.Is(err, driver.ErrBadConn) || isConflict(err) }
+
+// isConflict reports whether err is a serialization failure or a deadlock.
+func isConflict(err error) bool {
+	return hasState(err, "40001") || hasState(err, "40P01") || hasText(err, "Error 1213") || hasText(err, "Error 1020")
+}
+
+// isLocked reports whether NOWAIT has found a lock, in MariaDB or MySQL.
+func isLocked(err error) bool { return hasText(err, "Error 1205") || hasText(err, "Error 3572") }
+
+func isGuardGone(err error) bool {
+	return errors.Is(err, sql.ErrTxDone) || hasState(err, "34000") || hasText(err, "Error 1305") || hasText(err, "no such savepoint")
+}
+
+// isAborted reports whether an earlier statement has failed in PostgreSQL, which then accepts only a rollback.
+func isAborted(err error) bool { return hasState(err, "25P02") }
+
+// isRefusedCommit reports whether the database has answered that it did not commit: because of a
+// conflict, a deferred constraint or trigger, or SQLite's lock.
+func isRefusedCommit(err error) bool {
+	return isConflict(err) || hasState(err, "23") || hasState(err, "P0") || hasText(err, "constraint failed") || hasText(err, "database is locked")
+}
+
+// isCreateConflict reports whether somebody else was creating the table. IF NOT EXISTS is not atomic in PostgreSQL.
+func isCreateConflict(err error) bool {
+	return hasState(err, "23505") || hasState(err, "42P07") || hasState(err, "42710") || hasText(err, "database is locked")
+}
+
+func isMissingTable(err error) bool {
+	return hasState(err, "42P01") || hasText(err, "Error 1146") || hasText(err, "no such table")
+}
+
+// hasState reads the errors of PostgreSQL's drivers. state is a SQLSTATE or its class.
+func hasState(err error, state string) bool {
+	var coded interface{ SQLState() string }
+	return errors.As(err, &coded) && strings.HasPrefix(coded.SQLState(), state)
+}
+
+// hasText reads the errors of the other drivers, which have no method in common.
+func hasText(err error, text string) bool { return strings.Contains(err.Error(), text) }

@@ -3,13 +3,22 @@ package sqlrow_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
+	"github.com/jmoiron/sqlx"
+	"github.com/pressly/goose/v3"
+	"github.com/pressly/goose/v3/lock"
 	"gorm.io/driver/postgres"
 	"gorm.io/gorm"
 
@@ -68,7 +77,9 @@ func TestProgramsOfTheStoresGuide(t *testing.T) {
 	s.wantRows("reports WHERE total = 1", 2)
 	s.wantRows("raftlock_fences_runs", 2)
 
-	for name, library := range map[string]func(s *shop, token int64) error{"sqlc": withSqlc, "GORM": withGORM, "pgx": withPgx} {
+	for name, library := range map[string]func(s *shop, token int64) error{
+		"sqlc": withSqlc, "GORM": withGORM, "pgx": withPgx, "sqlx": withSqlx, "GORM's own": withGORMTransaction, "pgx.Tx": withPgxTx,
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := d.open(t)
 			// Only the fenced transaction has this timeout.
@@ -78,6 +89,15 @@ func TestProgramsOfTheStoresGuide(t *testing.T) {
 			s.wantRows("orders", 1)
 		})
 	}
+	t.Run("goose with Check", func(t *testing.T) { checkFencedMigration(t, d.open(t)) })
+	t.Run("goose with a session lock", func(t *testing.T) { checkLockedMigration(t, d.open(t)) })
+	t.Run("maintenance", func(t *testing.T) { checkMaintenance(t, d.open(t)) })
+	t.Run("MariaDB", func(t *testing.T) {
+		checkCleanUpBlocksNoName(t, database{dialect: fence.MySQL, driver: "mysql", source: startMariaDB(t)}.open(t))
+	})
+	t.Run("MySQL", func(t *testing.T) {
+		checkCleanUpBlocksNoName(t, database{dialect: fence.MySQL, driver: "mysql", source: startMySQL(t)}.open(t))
+	})
 }
 
 func withSqlc(s *shop, token int64) error {
@@ -114,4 +134,191 @@ func withPgx(s *shop, token int64) error {
 		_, err := conn.CopyFrom(ctx, pgx.Identifier{"orders"}, []string{"n"}, pgx.CopyFromRows([][]any{{17}}))
 		return err
 	})
+}
+
+func withSqlx(s *shop, token int64) error {
+	type Order struct{ N int64 }
+	ctx, fenced, db := s.ctx, s.DB, sqlx.NewDb(s.pool, s.driver)
+	tx, err := db.BeginTxx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if err := fenced.Check(ctx, tx.Tx, "orders", token); err != nil {
+		return err
+	}
+	if _, err := tx.NamedExecContext(ctx, "INSERT INTO orders (n) VALUES (:n)", Order{N: 17}); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+func withGORMTransaction(s *shop, token int64) error {
+	type Order struct{ N int64 }
+	orm, err := gorm.Open(postgres.New(postgres.Config{Conn: s.pool}))
+	must(s.t, err)
+	ctx, fenced := s.ctx, s.DB
+	return orm.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
+		if err := fenced.Check(ctx, tx.Statement.ConnPool.(*sql.Tx), "orders", token); err != nil {
+			return err
+		}
+		return tx.Create(&Order{N: 17}).Error
+	})
+}
+
+func withPgxTx(s *shop, token int64) error {
+	pool, err := pgxpool.New(s.ctx, s.source+" pool_max_conns=1")
+	must(s.t, err)
+	defer pool.Close()
+	db := stdlib.OpenDBFromPool(pool)
+	defer db.Close()
+	ctx, fenced := s.ctx, fence.NewDB(db, fence.PostgreSQL)
+	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		if err := fence.CheckPgx(ctx, fenced, tx, "orders", token); err != nil {
+			return err
+		}
+		_, err := tx.Exec(ctx, "INSERT INTO orders (n) VALUES (17)")
+		return err
+	})
+}
+
+func migrateFiles(ctx context.Context, db *sql.DB, files fs.FS) error {
+	locker, err := lock.NewPostgresSessionLocker(lock.WithLockTimeout(1, 600)) // tries each second, for ten minutes
+	if err != nil {
+		return err
+	}
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, files, goose.WithSessionLocker(locker))
+	if err != nil {
+		return err
+	}
+	_, err = provider.Up(ctx)
+	return err
+}
+
+func migrateFenced(ctx context.Context, db *sql.DB, fenced *fence.DB, token int64, splitNames func(context.Context, *sql.Tx) error) error {
+	// Wait for the previous holder's migration, before goose reads which ones have been applied.
+	if err := fenced.Tx(ctx, "migrations", token, func(*sql.Tx) error { return nil }); err != nil {
+		return err
+	}
+	up := &goose.GoFunc{RunTx: func(ctx context.Context, tx *sql.Tx) error {
+		if err := fenced.Check(ctx, tx, "migrations", token); err != nil {
+			return err
+		}
+		return splitNames(ctx, tx)
+	}}
+	provider, err := goose.NewProvider(goose.DialectPostgres, db, nil, goose.WithGoMigrations(goose.NewGoMigration(1, up, nil)))
+	if err != nil {
+		return err
+	}
+	_, err = provider.Up(ctx)
+	return err
+}
+
+// holdUpOrders makes each insert into orders wait, until release is called.
+func (s *shop) holdUpOrders() (release func() error) {
+	s.exec("DROP TABLE IF EXISTS goose_db_version")
+	tx, err := s.pool.BeginTx(s.ctx, nil)
+	must(s.t, err)
+	must(s.t, execute("LOCK TABLE orders")(tx))
+	return tx.Rollback
+}
+
+// checkFencedMigration has a holder lose its lock in the middle of a migration.
+func checkFencedMigration(t *testing.T, s *shop) {
+	var runs atomic.Int64
+	migrate := func(token int64) func() error {
+		return s.background(func() error {
+			return migrateFenced(s.ctx, s.pool, s.DB, token, func(_ context.Context, tx *sql.Tx) error { runs.Add(1); return order(1)(tx) })
+		})
+	}
+	release := s.holdUpOrders()
+	first := migrate(1)
+	s.await(s.lockWaits())
+	second := migrate(2)
+	s.await(s.lockWaits() + " - 1")
+	for _, end := range []func() error{release, first, second} {
+		must(t, end())
+	}
+	wantErr(t, migrate(1)(), fence.ErrStale)
+	if s.wantRows("orders", 1); runs.Load() != 1 {
+		t.Errorf("the migration has run %d times", runs.Load())
+	}
+}
+
+func checkLockedMigration(t *testing.T, s *shop) {
+	files := fstest.MapFS{"1_order.sql": {Data: []byte("-- +goose Up\nINSERT INTO orders VALUES (1);\n")}}
+	release := s.holdUpOrders()
+	first := s.background(func() error { return migrateFiles(s.ctx, s.pool, files) })
+	s.await(s.lockWaits())
+	second := s.background(func() error { return migrateFiles(s.ctx, s.pool, files) })
+	s.await("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'SELECT pg_try_advisory_lock%'")
+	for _, end := range []func() error{release, first, second} {
+		must(t, end())
+	}
+	s.wantRows("orders", 1)
+}
+
+// checkMaintenance runs the statements that the guide has in its text.
+func checkMaintenance(t *testing.T, s *shop) {
+	page, err := os.ReadFile("../../docs/guides/stores.md")
+	must(t, err)
+	run := func(statement string, args ...any) {
+		if !strings.Contains(string(page), "`"+statement+"`") {
+			t.Errorf("the guide lacks %s", statement)
+		}
+		_, err := s.pool.ExecContext(s.ctx, statement, args...)
+		must(t, err)
+	}
+	must(t, s.Tx(s.ctx, "a", realToken, nothing))
+	run("UPDATE raftlock_fences SET token = 0")
+	must(t, s.Tx(s.ctx, "a", 1, nothing))
+	must(t, s.Tx(s.ctx, "b", 3, nothing))
+	for _, name := range []string{"a", "b"} {
+		run("DELETE FROM raftlock_fences WHERE name = $1 AND token < $2", name, 2)
+	}
+	s.wantRows("raftlock_fences", 1)
+	wantErr(t, s.Tx(s.ctx, "b", 2, s.never), fence.ErrStale)
+}
+
+func deleteOldRunsInMySQL(ctx context.Context, db *sql.DB, name string, cutoff int64) error {
+	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	if _, err := tx.ExecContext(ctx, "DELETE FROM raftlock_fences_runs WHERE name = ? AND due BETWEEN 0 AND ?", name, cutoff); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+// checkCleanUpBlocksNoName cleans up a running job, and the job whose rows precede it.
+func checkCleanUpBlocksNoName(t *testing.T, s *shop) {
+	for day := range 20 {
+		s.wantOnce("mail", 1, monday.AddDate(0, 0, -1-day), true)
+		s.wantOnce("report", 1, monday.AddDate(0, 0, -1-day), true)
+	}
+	thaw := s.freezeIn(func(ctx context.Context, name string, token int64, fn func(*sql.Tx) error) error {
+		_, err := s.Once(ctx, name, token, monday, fn)
+		return err
+	}, "report", 2)
+	var ends []func() error
+	var cleaned atomic.Int64
+	for _, name := range []string{"mail", "report"} {
+		ends = append(ends, s.background(func() error {
+			defer cleaned.Add(1)
+			return deleteOldRunsInMySQL(s.ctx, s.pool, name, monday.UnixNano()-1)
+		}))
+	}
+	for cleaned.Load()+s.number(s.lockWaits()) < 2 {
+		time.Sleep(150 * time.Millisecond) // see await
+	}
+	for _, name := range []string{"cart/17", "mail", "orders", "stock"} {
+		s.wantOnce(name, 3, monday, true)
+	}
+	must(t, thaw())
+	for _, end := range ends {
+		must(t, end())
+	}
+	s.wantRows(fmt.Sprint("raftlock_fences_runs WHERE due BETWEEN 0 AND ", monday.UnixNano()-1), 0)
 }

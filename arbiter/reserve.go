@@ -94,7 +94,7 @@ func (r *reserve) take(ctx context.Context) (*sql.Conn, error) {
 	case reserved != nil:
 		return reserved, nil
 	case err != nil && stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections:
-		return nil, fmt.Errorf("all %d connections of the pool are in use; give the arbiter a sql.DB of its own: %w", stats.InUse, err)
+		return nil, fmt.Errorf("the pool has no free connection (%d in use); give the arbiter a sql.DB of its own: %w", stats.InUse, err)
 	}
 	return conn, err
 }

@@ -142,7 +142,7 @@ func TestTimeoutsAndRefusalsKeepTheReservedConnection(t *testing.T) {
 			t.Errorf("Swap took %v with a timeout of 3s", took)
 		}
 		s.delay.Store(0)
-		wantText(t, s.swap(), "connections of the pool are in use")
+		wantText(t, s.swap(), "the pool has no free connection")
 		must(t, s.swap())
 
 		s.refusal.Store(new(errors.New("disk full")))

@@ -27,10 +27,13 @@ import (
 // quorumAdvice follows the status of a cluster that has voters but no leader.
 const quorumAdvice = `No leader is reachable. If this lasts longer than an election, the quorum (more than half of the voters) is lost or cut off.
 To restore it, restart the missing voters with their data directories, or fix the network.
-A cluster with an arbiter recovers by itself after the grace period, if it can reach the arbiter.
+A cluster with an arbiter recovers by itself, at the latest after the grace period.
 If the voters are permanently lost, shut their machines down, and recover. DURATION is the longest TTL of your programs:
   with --join:    raftlock recover --live --pause DURATION --dry-run
   fixed members:  stop ALL members, and run on each survivor: raftlock recover --data-dir DIR --pause DURATION --dry-run`
+
+// arbiterAdvice replaces quorumAdvice if an instance cannot use the arbiter.
+const arbiterAdvice = `There is no leader, and the arbiter is unavailable. Repair the arbiter, and locks resume by themselves. Do not run a recovery.`
 
 // clusterView is the result of status --cluster, as --json shows it.
 type clusterView struct {
@@ -141,6 +144,8 @@ func (v *clusterView) print(out io.Writer) error {
 		lines = append(lines, "PROBLEM: "+view.Harmless(autopilot.Reword(problem)))
 	}
 	switch {
+	case v.Leader == "" && slices.ContainsFunc(rows, func(row []string) bool { return strings.Contains(row[3], autopilot.ArbiterFailsText) }):
+		lines = append(lines, "", arbiterAdvice)
 	case v.Leader == "" && v.Voters > 0:
 		lines = append(lines, "", quorumAdvice)
 	case v.Voters == 0:

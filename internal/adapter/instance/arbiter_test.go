@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -36,6 +37,33 @@ func TestSeatWithAnArbiterDoesNotStartWithoutOne(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		_, err = in.Client().Renew(t.Context(), &client.RenewRequest{LockID: "kept", ClientID: "holder", Version: token, NewTTL: time.Second})
 		s.check(err)
+	})
+}
+
+// The operator has not deleted the record, which knows of later work than the backup.
+func TestRestoredLogKeepsItsPauseAndGetsTheFinishedWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, withArbiter, _ := alone(t)
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		once := func(in *Instance) bool {
+			time.Sleep(time.Minute)
+			ran, err := client.Once(t.Context(), in.Client(), "once", 24*time.Hour, func(context.Context, int64) error { return nil })
+			s.check(err)
+			return ran
+		}
+		once(in)
+		in.Leave()
+		s.check(in.Close())
+		restored := &memoryDisk{member: raftlock.NewMemoryStorage()}
+		founder := logstate.Founder{Name: "restored", ClusterName: in.cfg.Node.ClusterName, Cluster: in.currentState().Cluster}
+		s.check(logstate.ContinueEmpty(t.Context(), restored.member.Reopen(), founder, logstate.Options{Now: time.Now(), Pause: new(time.Hour)}))
+		in, err = s.open("a", restored, withArbiter)
+		s.check(err)
+		ran := once(in)
+		if began := in.currentState().arbiter.known.Began; ran || began.Pause != time.Hour || !began.FromLog {
+			t.Errorf("ran again: %v; %+v", ran, began)
+		}
 	})
 }
 

@@ -2,7 +2,9 @@ package instance
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
@@ -43,7 +45,7 @@ type arbiterLog struct {
 
 func (a *arbitration) noteOutcome(err error) {
 	if err != nil {
-		err = fmt.Errorf("cannot use the arbiter: %s", input.Printable(err.Error(), 1000))
+		err = errors.New(autopilot.ArbiterFailsText + input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
 	}
 	a.update(func(k *knowledge) {
 		if k.arbiter.failure == nil {

@@ -52,8 +52,10 @@ func (in *Instance) problem(k *knowledge) string {
 		return ""
 	case k.conflict != "":
 		return k.conflict
+	case k.arbiter.failure != nil, in.cfg.Arbiter != nil && k.arbiter.known == nil && !strings.Contains(unreached, "tls: "):
+		return in.arbiterProblem(k)
 	case in.cfg.Arbiter != nil && !strings.Contains(unreached, "tls: "):
-		return "no leader: " + in.arbiterProblem(k) + because(unreached)
+		return in.arbiterProblem(k) + because(unreached)
 	case k.Recovery.Stopped:
 		return "a recovery has begun: if it was interrupted, run `raftlock recover --live` again"
 	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error

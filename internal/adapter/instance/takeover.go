@@ -163,7 +163,11 @@ func (in *Instance) finishTakeover(from *remains, r *autopilot.Record, claimed b
 		return nil
 	}
 	t := r.Began
-	options := logstate.Options{Now: time.Now(), Pause: &t.Pause, Floor: r.Generation, Records: r.Work.Beyond(&in.stoppedLog)}
+	log := in.stoppedLog
+	if k.Generation == 0 { // a restore gives a log the highest indexes, however old the backup is
+		log = autopilot.Log{}
+	}
+	options := logstate.Options{Now: time.Now(), Pause: &t.Pause, Floor: r.Generation, Records: r.Work.Beyond(&log)}
 	in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = autopilot.Takeover{}, 0 })
 	if err := in.beginGeneration(r.Cluster, r.Generation, options); err != nil {
 		return fmt.Errorf("take over: %w", err)

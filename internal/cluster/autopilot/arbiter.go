@@ -295,13 +295,13 @@ func Successor(read, known *Record, fresh Record, c *Claim) Record {
 	}
 	r.Tokens = max(r.Tokens, int64(c.Index)) // a log from a backup begins at its own floor
 	switch t.Reason {
-	case LastOfTwo:
-		t.Pause = time.Duration(left.Pause)
+	case LastOfTwo: // it knows all leases
 	case WasClosed:
 		t.Pause = read.Closed.Pause
 	default:
 		t.Pause = r.Longest.TTL
 	}
+	t.Pause = max(t.Pause, time.Duration(left.Pause))            // of an earlier takeover, or of an operator's restore
 	r.Generation = r.NextFloor(t.At) + int64(c.Random%1_000_000) // two instances may come to the same floor
 	r.Tokens, r.Began = r.Generation, t
 	r.Longest = r.Longest.covering(r.Current).covering(Terms{TTL: max(t.Pause, time.Duration(left.Lease))})

@@ -196,9 +196,9 @@ func TestTakeoverYieldsToOthers(t *testing.T) {
 
 func TestSuccessorIsAboveItsPredecessorWhateverTheClockSays(t *testing.T) {
 	read := recordOf(time.Now().UnixMicro(), 9, closed, paired)
-	for reason, pause := range map[TakeoverReason]time.Duration{Abandoned: usualTerms.TTL, WasClosed: time.Second, LastOfTwo: time.Hour} {
+	for reason, pause := range map[TakeoverReason]time.Duration{Abandoned: usualTerms.TTL, WasClosed: time.Second, LastOfTwo: time.Millisecond} {
 		for _, clock := range []time.Time{time.Unix(0, 0), time.Now().AddDate(500, 0, 0)} {
-			got := Successor(read, read, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: clock}, Left: fsm.Survey{Pause: command.Span(time.Hour)}})
+			got := Successor(read, read, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: clock}, Left: fsm.Survey{Pause: command.Span(time.Millisecond)}})
 			if lead := got.Generation - read.Tokens; lead < usualTerms.Grace.Microseconds() || lead > time.Hour.Microseconds() {
 				t.Errorf("at %v, the tokens rise by %d", clock, lead)
 			}

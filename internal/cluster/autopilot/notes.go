@@ -9,6 +9,9 @@ import (
 // change neither this text, nor Why of the steps that are at rest.
 const ChangeText = "a change of the voters is waiting: "
 
+// ArbiterFailsText begins the problem or warning of an instance that cannot use its arbiter. Other builds look for it.
+const ArbiterFailsText = "cannot use the arbiter: "
+
 // resting are the reasons of waits that may last while all voters are well: there are few
 // instances, or a member has no Join yet.
 var resting = []Reason{NoSuccessor, NoReport}

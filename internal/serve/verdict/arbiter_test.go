@@ -2,6 +2,12 @@ package verdict
 
 import "testing"
 
+func TestFailingArbiterIsAProblemBeforeLocksStop(t *testing.T) {
+	if v := Judge(witness(2, "a:Leader b c", "cannot use the arbiter: refused")); v.IsWell() || v.Problems[0].Grave {
+		t.Errorf("%+v", v)
+	}
+}
+
 func TestOnlyAHealthyPairWithAMandateSurvivesAFailure(t *testing.T) {
 	const mandate, fragile = "; the arbiter's mandate lasts another 1m2s; more", "with fewer than three voters, the cluster survives no failure"
 	for name, c := range map[string]struct {

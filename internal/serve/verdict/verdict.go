@@ -113,6 +113,8 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 	for _, note := range m.Warnings {
 		switch {
 		case strings.HasPrefix(note, autopilot.TwoClustersText): // secondCluster has told it
+		case strings.HasPrefix(note, autopilot.ArbiterFailsText) && m.Problem == "":
+			v.add(false, note, "%s cannot use the arbiter", m.Name)
 		case autopilot.TellsOfChange(note):
 			v.add(false, "", "%s: %s", m.Name, note)
 		default:

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// runner is a sql.Conn or a sql.Tx.
+// runner is a sql.DB, a sql.Conn or a sql.Tx.
 type runner interface {
 	ExecContext(context.Context, string, ...any) (sql.Result, error)
 	QueryContext(context.Context, string, ...any) (*sql.Rows, error)

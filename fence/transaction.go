@@ -39,6 +39,9 @@ func (d *DB) connect(ctx context.Context) (*transaction, error) {
 
 // peek runs a query that takes no lock, and leaves no transaction open.
 func (d *DB) peek(ctx context.Context, query string, args ...any) (int64, error) {
+	if d.dialect != MySQL { // after dead connections, the pool opens a new one instead of trying all of them
+		return askOn(ctx, d.pool)(query, args...)
+	}
 	t, err := d.connect(ctx)
 	if err != nil {
 		return 0, err

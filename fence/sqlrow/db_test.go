@@ -52,6 +52,7 @@ var checks = []struct {
 	{"no right to create", checkNoRightToCreate, false},
 	{"frozen holder", checkFrozenHolder, false},
 	{"session", checkSession, false},
+	{"dead connections", checkDeadConnections, false},
 	{"raw", checkRaw, false},
 	{"raw after rollback", checkRawAfterRollback, false},
 	{"job", checkJob, false},

@@ -63,3 +63,23 @@ func checkMySQLSession(t *testing.T, s *shop) {
 	}
 	s.wantRows("orders WHERE n = 2", 4)
 }
+
+// checkDeadConnections has more of them in the pool than Tx makes attempts, as after a restart of the server.
+// lib/pq does not test a connection before it is used.
+func checkDeadConnections(t *testing.T, s *shop) {
+	s.needs(fence.PostgreSQL)
+	pool, conns := connect(t, s.driver, s.source+" application_name=dead"), make([]*sql.Conn, 40)
+	pool.SetMaxIdleConns(len(conns))
+	for i := range conns {
+		var err error
+		conns[i], err = pool.Conn(s.ctx)
+		must(t, err)
+	}
+	for _, conn := range conns {
+		must(t, conn.Close())
+	}
+	const sessions = " FROM pg_stat_activity WHERE application_name = 'dead'"
+	s.exec("SELECT pg_terminate_backend(pid)" + sessions)
+	s.await("SELECT 1 - count(*)" + sessions)
+	must(t, fence.NewDB(pool, s.dialect).Tx(s.ctx, "a", 1, nothing))
+}

@@ -18,7 +18,7 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 	_, err := tx.ExecContext(ctx, c.sql.unguard)
 	switch {
 	case err != nil && ctx.Err() == nil && (isGuardGone(err) || failure == nil && isAborted(err)):
-		return c.endedEarly(failure, err)
+		return c.endedEarly(ctx, tx, failure, err)
 	case failure != nil:
 		return c.explainTimeout(ctx, tx, failure)
 	case err != nil && ctx.Err() == nil && !isConflict(err): // drivers report a busy connection as a broken one
@@ -32,12 +32,32 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 	return c.commit(ctx, tx)
 }
 
-func (c call) endedEarly(failure, err error) error {
-	if failure != nil {
-		err = failure
+func (c call) endedEarly(ctx context.Context, tx *transaction, failure, unguard error) error {
+	if failure == nil {
+		failure = unguard
 	}
-	return fmt.Errorf("%w for %q (the function must return the errors of its statements, and must not commit, roll back, or run DDL in MySQL): %w", ErrTxEnded, c.name, err)
+	err := fmt.Errorf("%w for %q (the function must return the errors of its statements, and must not commit, roll back, or run DDL in MySQL): %w", ErrTxEnded, c.name, failure)
+	if c.due != nil && c.mayHaveCommitted(ctx, tx, unguard) {
+		return partlyCommitted{err}
+	}
+	return err
 }
+
+// mayHaveCommitted reports whether a retry of a run that has ended early could commit some of its work again.
+func (c call) mayHaveCommitted(ctx context.Context, tx *transaction, unguard error) bool {
+	if c.dialect == PostgreSQL { // the connection went on without the transaction
+		return isGuardGone(unguard) && !errors.Is(unguard, sql.ErrTxDone)
+	}
+	tx.close()
+	left, err := c.peek(ctx, c.sql.count, c.name, c.aside)
+	return left > 0 || err != nil
+}
+
+// partlyCommitted makes package schedule give up on the due time. Each retry would commit the same part again.
+type partlyCommitted struct{ error }
+
+func (e partlyCommitted) Unwrap() error    { return e.error }
+func (partlyCommitted) RaftlockPermanent() {}
 
 func (c call) commit(ctx context.Context, tx *transaction) error {
 	if err := ctx.Err(); err != nil {

@@ -47,6 +47,7 @@ type statements struct {
 
 	record string // (name, due) inserts a run, and affects no row if it exists
 	move   string // (new due, name, due) changes a run; empty if guard prevents an early commit
+	count  string // (name, due) returns 1 if the run exists; empty with move
 
 	guard   string // creates an object that ends with the transaction
 	unguard string // removes it, and fails with isGuardGone if it has ended
@@ -129,6 +130,7 @@ func mysqlStatements(table string) statements {
 		share:   `SELECT token FROM ` + tokens + ` WHERE name = ? LOCK IN SHARE MODE`,
 		record:  `INSERT IGNORE INTO ` + runs + ` (name, due) VALUES (?, ?)`,
 		move:    `UPDATE ` + runs + ` SET due = ? WHERE name = ? AND due = ?`,
+		count:   `SELECT count(*) FROM ` + runs + ` WHERE name = ? AND due = ?`,
 		guard:   savepoint,
 		unguard: `RELEASE ` + savepoint,
 	}
@@ -152,6 +154,7 @@ func sqliteStatements(table string) statements {
 		share:   lock + ` RETURNING token`,
 		record:  `INSERT INTO ` + runs + ` (name, due) VALUES (?, ?) ON CONFLICT DO NOTHING`,
 		move:    `UPDATE ` + runs + ` SET due = ? WHERE name = ? AND due = ?`,
+		count:   `SELECT count(*) FROM ` + runs + ` WHERE name = ? AND due = ?`,
 		guard:   savepoint,
 		unguard: `RELEASE ` + savepoint,
 	}

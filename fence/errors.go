@@ -19,7 +19,8 @@ var ErrInvalidToken = errors.New("fence: invalid token")
 //
 // Part of the work may have committed, so fix the function, and check the data before a retry. In
 // MySQL and SQLite, that is the work before an early commit. In PostgreSQL and SQLite, it is the
-// statements after the end, and these were not fenced.
+// statements after the end, and these were not fenced. If a job returns such an error of Once, package
+// schedule gives up on that due time, because each retry would commit that part again.
 var ErrTxEnded = errors.New("fence: the transaction ended early")
 
 // ErrOutcomeUnknown is returned by [DB.Tx] and its variants if the commit may or may not have taken

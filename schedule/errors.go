@@ -38,10 +38,17 @@ func Permanent(err error) error {
 
 type permanentError struct{ error }
 
-func (e permanentError) Unwrap() error { return e.error }
+func (e permanentError) Unwrap() error    { return e.error }
+func (permanentError) RaftlockPermanent() {}
+
+// markedPermanent also matches an error of package fence, which imports no other package of raftlock.
+type markedPermanent interface {
+	error
+	RaftlockPermanent()
+}
 
 func isMarkedPermanent(err error) bool {
-	_, marked := find[permanentError](err)
+	_, marked := find[markedPermanent](err)
 	return marked
 }
 

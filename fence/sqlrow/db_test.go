@@ -56,6 +56,7 @@ var checks = []struct {
 	{"raw", checkRaw, false},
 	{"raw after rollback", checkRawAfterRollback, false},
 	{"job", checkJob, false},
+	{"job that ends early", checkJobThatEndsEarly, false},
 	{"names", checkNames, false},
 	{"wrong setup", checkWrongSetup, false},
 	{"create table", checkCreateTable, false},

@@ -66,3 +66,41 @@ func checkJob(t *testing.T, s *shop) {
 	}
 	s.wantRows("orders", 6)
 }
+
+// checkJobThatEndsEarly runs an hourly job for one due time. A retry must not repeat work that has committed.
+func checkJobThatEndsEarly(t *testing.T, s *shop) {
+	attempts := func(name string, statements ...string) (n int) {
+		synctest.Test(t, func(t *testing.T) {
+			fenced, locks := fence.NewDB(connect(t, s.driver, s.source), s.dialect), testcluster.New(t, 1).Client()
+			ctx, cancel := context.WithTimeout(t.Context(), 90*time.Minute)
+			defer cancel()
+			wantErr(t, schedule.Run(ctx, locks, name, "@hourly", func(ctx context.Context, due time.Time, token int64) error {
+				n++
+				_, err := fenced.Once(ctx, name, token, due, func(tx *sql.Tx) error {
+					for _, statement := range statements {
+						_ = execute(statement)(tx) // the mistake is to ignore errors
+					}
+					return nil
+				})
+				wantErr(t, err, fence.ErrTxEnded)
+				return fmt.Errorf("the job: %w", err)
+			}, schedule.WithMaxAttempts(3)), context.DeadlineExceeded)
+		})
+		return n
+	}
+	const insert = "INSERT INTO orders VALUES (1)"
+	commits, rollsBack := []string{insert, "COMMIT"}, []string{insert, "ROLLBACK"}
+	switch s.dialect {
+	case fence.PostgreSQL:
+		commits, rollsBack = []string{"COMMIT", insert}, []string{insert, "INSERT INTO orders VALUES (NULL)"}
+	case fence.MySQL:
+		commits = []string{insert, "ANALYZE TABLE orders"}
+	}
+	if n := attempts("commits", commits...); n != 1 {
+		t.Errorf("work that has committed had %d attempts", n)
+	}
+	if n := attempts("rolls-back", rollsBack...); n != 3 {
+		t.Errorf("work that was rolled back had %d attempts, want 3", n)
+	}
+	s.wantRows("orders", 1)
+}

@@ -36,7 +36,14 @@ func (c call) endedEarly(ctx context.Context, tx *transaction, failure, unguard 
 	if failure == nil {
 		failure = unguard
 	}
-	err := fmt.Errorf("%w for %q (the function must return the errors of its statements, and must not commit, roll back, or run DDL in MySQL): %w", ErrTxEnded, c.name, failure)
+	cause := "the function committed, rolled back, or ignored an error that ended it; part of its work may have committed"
+	switch {
+	case isAborted(unguard):
+		cause = "the function ignored the error of a statement; nothing has committed"
+	case c.dialect == MySQL:
+		cause = "the function ran DDL, committed, rolled back, or ignored a deadlock; part of its work may have committed"
+	}
+	err := fmt.Errorf("%w for %q (%s): %w", ErrTxEnded, c.name, cause, failure)
 	if c.due != nil && c.mayHaveCommitted(ctx, tx, unguard) {
 		return partlyCommitted{err}
 	}

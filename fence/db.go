@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -63,7 +64,13 @@ func (d *DB) CreateTable(ctx context.Context) error {
 			_, err := d.pool.ExecContext(ctx, statement)
 			return err
 		})
-		if err != nil && !d.hasTables(ctx) { // the databases check rights before IF NOT EXISTS
+		if err == nil {
+			continue
+		}
+		// The databases check rights before IF NOT EXISTS.
+		if unusable := d.readTables(ctx); unusable != nil && hasState(unusable, "42501") {
+			return fmt.Errorf("fence: grant this role SELECT, INSERT and UPDATE on the tables %s and %[1]s%s: %w", d.table, runsSuffix, unusable)
+		} else if unusable != nil {
 			return fmt.Errorf("fence: create table %s: %w", d.table, d.explain(ctx, err))
 		}
 	}
@@ -73,10 +80,10 @@ func (d *DB) CreateTable(ctx context.Context) error {
 	return nil
 }
 
-func (d *DB) hasTables(ctx context.Context) bool {
+func (d *DB) readTables(ctx context.Context) error {
 	_, tokens := d.peek(ctx, d.sql.read, "")
 	_, runs := d.peek(ctx, d.sql.noRuns)
-	return tokens == nil && runs == nil
+	return cmp.Or(tokens, runs)
 }
 
 // And returns a DB whose transactions also check their token for the given names. Use it when one

@@ -464,6 +464,10 @@ func checkNoRightToCreate(t *testing.T, s *shop) {
 	if ran, err := service.Once(s.ctx, "a", 1, monday, nothing); !ran || err != nil {
 		t.Errorf("Once = %v, %v", ran, err)
 	}
+	if s.dialect == fence.PostgreSQL {
+		s.exec("REVOKE SELECT ON raftlock_fences_runs FROM " + user)
+		wantText(t, service.CreateTable(s.ctx), "grant this role SELECT")
+	}
 	s.exec("DROP TABLE raftlock_fences_runs")
 	wantText(t, service.CreateTable(s.ctx), "denied")
 }

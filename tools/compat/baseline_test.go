@@ -68,6 +68,17 @@ var baselines = []baseline{
 		hasGroups:   true,
 		hasSticky:   true,
 	},
+	{
+		commit: "30c7e726",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/recipes.md",
+			":!internal/*_test.go", ":!examples/nightly/*_test.go",
+		},
+		hasJoin:     true,
+		hasRecovery: true,
+		hasGroups:   true,
+		hasSticky:   true,
+	},
 }
 
 func (b baseline) fixture(name string) string { return filepath.Join("testdata", b.commit, name) }

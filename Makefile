@@ -81,7 +81,11 @@ stores-galera: ## test fence.DB on two Galera nodes (needs Debian's mariadb-serv
 
 .PHONY: stores-mysql
 stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its mysqld)
-	$(GO) -C $(SQLROW) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
+	$(GO) -C $(SQLROW) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
+
+.PHONY: arbiter-table
+arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 4 minutes)
+	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 15m -run '^TestHealing$$' . -servers -arbiter.table
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)

@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/schedule"
+)
+
+const (
+	poolSize = 4
+	step     = 200 * time.Millisecond // between two events or attempts of one command
+)
+
+func (s *service) do(ctx context.Context, command, argument string) error {
+	switch command {
+	case "probe":
+		s.probe(ctx)
+	case "hold":
+		s.contend(ctx, argument, -1)
+	case "share":
+		s.contend(ctx, argument, 2)
+	case "status":
+		s.reportStatus(ctx)
+	case "exhaust":
+		s.exhaustPool(ctx, argument == "forever")
+	case "certificate":
+		return s.useCertificateOf(argument)
+	case "job":
+		return s.runJob(ctx, argument)
+	case "once":
+		return s.runOnce(ctx)
+	case "pause":
+		defer func() { s.note(time.Now(), "paused", argument, 0) }()
+		return schedule.Pause(ctx, s.locks, argument)
+	case "resume":
+		return schedule.Resume(ctx, s.locks, argument)
+	default:
+		return fmt.Errorf("unknown command %q", command)
+	}
+	return nil
+}
+
+// pause reports whether ctx is still alive after one step.
+func pause(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(step):
+		return true
+	}
+}
+
+// probe asks for a new lock until it gets one.
+func (s *service) probe(ctx context.Context) {
+	for ok := true; ok; ok = pause(ctx) {
+		lock, asked := "probe/"+rand.Text(), time.Now()
+		attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
+		held, err := client.Hold(attempt, s.locks, lock, client.WithTTL(s.ttl))
+		cancel()
+		if err == nil {
+			s.note(asked, "asked", lock, held.Token())
+			s.note(time.Now(), "granted", lock, held.Token())
+			s.release(held)
+			s.note(time.Now(), "probed", lock, held.Token())
+			return
+		}
+	}
+}
+
+// contend takes a lock again and again. It holds it for a number of steps, or as long as it can if
+// that is negative.
+func (s *service) contend(ctx context.Context, lock string, steps int) {
+	for ok := true; ok; ok = pause(ctx) {
+		held, err := client.Hold(ctx, s.locks, lock, client.WithTTL(s.ttl))
+		if err != nil {
+			continue
+		}
+		for n := 0; n != steps; n++ {
+			at := time.Now() // before the check, so the event is true however late it is written
+			if err := held.Err(); err != nil {
+				s.note(at, "lost", lock, held.Token())
+				break
+			}
+			if s.note(at, "holds", lock, held.Token()); !pause(ctx) {
+				break
+			}
+		}
+		s.release(held)
+	}
+}
+
+func (s *service) release(held *client.Held) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	_ = held.Release(ctx) // otherwise it expires
+}
+
+// reportStatus notes each change of the instance's role, and of how many more voters may fail.
+func (s *service) reportStatus(ctx context.Context) {
+	lastRole, lastTolerance := "", 0
+	for ok := true; ok; ok = pause(ctx) {
+		m := s.member.Metrics(ctx)
+		role := m.Instance.Role
+		if !m.Ready {
+			role = "unready"
+		} else if m.Raft.IsLeader {
+			role = "leader"
+		}
+		if role != lastRole || m.Instance.FailureTolerance != lastTolerance {
+			lastRole, lastTolerance = role, m.Instance.FailureTolerance
+			s.note(time.Now(), "is", role, int64(lastTolerance))
+		}
+	}
+}
+
+// exhaustPool takes every connection that it can get, and keeps it. When the pool has had none
+// for a second, it stops asking, unless forever is set.
+func (s *service) exhaustPool(ctx context.Context, forever bool) {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, time.Second)
+		conn, err := s.db.Conn(attempt)
+		cancel()
+		if err == nil {
+			defer conn.Close()
+		} else if s.db.Stats().InUse == poolSize || ctx.Err() != nil {
+			break
+		}
+	}
+	s.note(time.Now(), "exhausted", "", 0)
+	for forever && pause(ctx) {
+		if conn, err := s.db.Conn(ctx); err == nil {
+			defer conn.Close()
+		}
+	}
+	<-ctx.Done()
+}
+
+// runJob runs a job for every second, also for those that it has missed.
+func (s *service) runJob(ctx context.Context, name string) error {
+	return schedule.Run(ctx, s.locks, name, "@every 1s", func(_ context.Context, due time.Time, _ int64) error {
+		s.note(time.Now(), "ran", name, due.Unix())
+		return nil
+	}, schedule.WithCatchUp(schedule.All), schedule.WithDrain(time.Minute), schedule.WithLock(client.WithTTL(s.ttl)))
+}
+
+func (s *service) runOnce(ctx context.Context) error {
+	_, err := client.Once(ctx, s.locks, "once", 24*time.Hour, func(context.Context, int64) error {
+		s.note(time.Now(), "ran", "once", 0)
+		return nil
+	}, client.WithTTL(s.ttl))
+	s.note(time.Now(), "returned", "once", 0)
+	return err
+}

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	_ "github.com/jackc/pgx/v5/stdlib"
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/base/secret"
+)
+
+// configure adds the settings that an older release lacks.
+var configure = func(*embed.Config, *sql.DB) error { return nil }
+
+type service struct {
+	name   string
+	ttl    time.Duration
+	locks  client.Client
+	member *embed.Member // nil for a remote client
+	db     *sql.DB
+	events *os.File
+
+	mu          sync.Mutex
+	certificate tls.Certificate // of a remote client
+}
+
+func main() {
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: dialNameServer}
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "failed:", err)
+		os.Exit(1)
+	}
+}
+
+func run() (err error) {
+	s := &service{name: os.Getenv("NAME")}
+	if s.ttl, err = time.ParseDuration(os.Getenv("TTL")); err != nil {
+		return err
+	}
+	if s.events, err = os.OpenFile("events", os.O_WRONLY|os.O_APPEND, 0); err != nil {
+		return err
+	}
+	if os.Getenv("LISTEN") == "" {
+		if err := s.dial(); err != nil {
+			return err
+		}
+		s.obey()
+		return s.locks.Close()
+	}
+	if err := s.open(); err != nil {
+		return err
+	}
+	s.obey()
+	return errors.Join(s.member.Close(), s.db.Close())
+}
+
+func (s *service) open() (err error) {
+	cfg := embed.Config{
+		Name: s.name, DataDir: os.Getenv("DATA"), Join: []string{os.Getenv("JOIN")}, Secret: os.Getenv("SECRET"), Ephemeral: true,
+		ListenPeer: os.Getenv("LISTEN"), AdvertisePeer: os.Getenv("ADVERTISE"), Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+	}
+	cfg.Limits.DefaultTTL = s.ttl
+	if s.db, err = sql.Open("pgx", os.Getenv("DATABASE")); err != nil {
+		return err
+	}
+	s.db.SetMaxOpenConns(poolSize)
+	if err := configure(&cfg, s.db); err != nil {
+		return err
+	}
+	if s.member, err = embed.Open(cfg); err == nil {
+		s.locks = s.member.Client()
+	}
+	return err
+}
+
+// dial trusts all secrets in SECRET, and presents a certificate of the first.
+func (s *service) dial() (err error) {
+	keys, err := secret.Parse(os.Getenv("SECRET"))
+	if err != nil {
+		return err
+	}
+	config := &tls.Config{RootCAs: keys.TLS().RootCAs, ServerName: secret.InstanceName}
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return new(s.certificate), nil
+	}
+	if err := s.useCertificateOf(os.Getenv("SECRET")); err != nil {
+		return err
+	}
+	s.locks, err = client.Dial(client.Config{Endpoints: []string{os.Getenv("JOIN")}, TLS: config, DialOptions: []grpc.DialOption{grpc.WithNoProxy()}})
+	return err
+}
+
+func (s *service) useCertificateOf(text string) error {
+	keys, err := secret.Parse(text)
+	if err != nil {
+		return err
+	}
+	files, err := keys.Client(s.name, time.Now().Add(24*time.Hour))
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.certificate, err = tls.X509KeyPair(files.Cert, files.Key)
+	return err
+}
+
+// obey runs each command in the background, until the command "rest" or the end of the input.
+func (s *service) obey() {
+	var running sync.WaitGroup
+	for input, more := bufio.NewScanner(os.Stdin), true; more; {
+		ctx, stop := context.WithCancel(context.Background())
+		for more = input.Scan(); more && input.Text() != "rest"; more = input.Scan() {
+			command, argument, _ := strings.Cut(input.Text(), " ")
+			running.Go(func() {
+				if err := s.do(ctx, command, argument); err != nil && ctx.Err() == nil {
+					s.note(time.Now(), "failed", fmt.Sprint(command, " ", argument, ": ", err), 0)
+				}
+			})
+		}
+		stop()
+		running.Wait()
+		s.note(time.Now(), "rests", "", 0)
+	}
+}
+
+// note appends one event with one write, so that those of several processes do not mix.
+func (s *service) note(at time.Time, kind, subject string, number int64) {
+	if _, err := fmt.Fprintf(s.events, "%d %s %s %q %d\n", at.UnixNano(), s.name, kind, subject, number); err != nil {
+		panic(err)
+	}
+}

@@ -87,6 +87,10 @@ stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its my
 arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 4 minutes)
 	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 15m -run '^TestHealing$$' . -servers -arbiter.table
 
+.PHONY: arbiter-rollout
+arbiter-rollout: ## turn the arbiter on with a rollout from the last release without one, and off again (Linux, PostgreSQL, 3 minutes)
+	scripts/arbiter-rollout.sh 30c7e726
+
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)
 	scripts/long.sh 'testsize\.|clustertest\.' '$(RUN)'

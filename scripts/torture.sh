@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: torture.sh DURATION
 # Injects faults into clusters of real processes. NOTRACE=yes leaves out those that need strace.
-# FIXED=yes runs fixed members instead of Join.
+# FIXED=yes runs fixed members instead of Join. ARBITER=yes gives the instances an arbiter.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"
@@ -22,5 +22,10 @@ fi
 if [[ -n ${FIXED:-} ]]; then
 	flags+=(-e2e.fixed)
 fi
+tests='TestTorture|TestKillAll'
+if [[ -n ${ARBITER:-} ]]; then
+	flags+=(-e2e.arbiter)
+	tests=TestTorture
+fi
 mkdir -p bin
-"$GO" test ./tests/e2e -run '^(TestTorture|TestKillAll)$' -v -count=1 -timeout 0 -artifacts -outputdir "$PWD/bin" "${flags[@]}"
+"$GO" test ./tests/e2e -run "^($tests)\$" -v -count=1 -timeout 0 -artifacts -outputdir "$PWD/bin" "${flags[@]}"

@@ -30,6 +30,9 @@ func dice(t *testing.T) *rand.Rand {
 	if *noTraceFlag {
 		length += " -e2e.notrace"
 	}
+	if *arbiterFlag {
+		length += " -e2e.arbiter"
+	}
 	t.Logf("to draw the same: go test ./tests/e2e -run '^%s$' -v -count=1%s -e2e.seed=%d", t.Name(), length, seed)
 	return rand.New(rand.NewPCG(seed, 0))
 }

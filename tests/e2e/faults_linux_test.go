@@ -22,12 +22,20 @@ type fault struct {
 	name    string
 	members int  // how many suffer at least
 	disk    bool // what suffers is a disk
+	arbiter bool // it changes the ways to the arbiter, as only one fault of a round may
 	traces  bool // it needs strace
 	last    bool // it can end only when the others have
 	strike  func(a *arena) (undo func())
 }
 
-func faults() []fault {
+func (l layout) faults() []fault {
+	if l.arbiter {
+		return append(commonFaults(), l.arbiterFaults()...)
+	}
+	return commonFaults()
+}
+
+func commonFaults() []fault {
 	return []fault{
 		{name: "kill -9 of a member", members: 1, strike: func(a *arena) func() { return a.killMembers(1) }},
 		{name: "kill -9 of some members", members: 2, strike: func(a *arena) func() { return a.killMembers(2 + a.d.IntN(len(a.servers)-1)) }},

@@ -15,6 +15,7 @@ import (
 
 var (
 	tortureFlag = flag.Duration("e2e.torture", 0, "how long TestTorture and TestKillAll go on; 0 = seconds")
+	arbiterFlag = flag.Bool("e2e.arbiter", false, "the instances of TestTorture have an arbiter, and a majority or all lose their disks")
 	noTraceFlag = flag.Bool("e2e.notrace", false, "no disk is slow, hangs or fails in TestTorture; without it a run of a minute or more needs strace")
 )
 

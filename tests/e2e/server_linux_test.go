@@ -33,14 +33,15 @@ func buildCommand(t testing.TB, flags ...string) string {
 
 // server is a member that `raftlock serve` runs, one process after the other.
 type server struct {
-	tb   testing.TB
-	name string
-	args []string
-	env  []string
-	bin  string
-	dir  string
-	log  scanned
-	last tail // of all its processes
+	tb        testing.TB
+	name      string
+	args      []string
+	env       []string
+	bin       string
+	dir       string
+	log       scanned
+	last      tail // of all its processes
+	takeovers takeoverLog
 
 	mu      sync.Mutex
 	cmd     *exec.Cmd
@@ -61,7 +62,7 @@ func (s *server) start() error {
 	cmd.Env = append(os.Environ(), s.env...)
 	cmd.SysProcAttr, cmd.WaitDelay = dieWithParent(), patience
 	var tail tail
-	cmd.Stderr = io.MultiWriter(&s.log, &s.last, &tail)
+	cmd.Stderr = io.MultiWriter(&s.log, &s.last, &s.takeovers, &tail)
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()

@@ -44,7 +44,7 @@ func (a *arena) connectJoin() {
 	for _, s := range a.servers {
 		s.args = []string{
 			"serve", "--name", s.name, "--data-dir", s.dir, "--join", strings.Join(a.endpoints(), ","), "--secret-file", secretFile,
-			"--listen-peer", a.listen[s.name], "--advertise-peer", a.clients[s.name].addr(), "--voters", fmt.Sprint(a.voters),
+			"--listen-peer", a.listen[s.name], "--advertise-peer", a.clients[s.name].addr(), "--voters", fmt.Sprint(a.wantedVoters()),
 			"--leave-timeout", "200ms",
 		}
 		if a.instances > a.voters { // without a spare, the cluster would shrink, and tolerate fewer faults than a round has
@@ -64,10 +64,12 @@ func (a *arena) severPeers() {
 	}
 }
 
-// bootstrap does what an operator does at the first start.
+// bootstrap does what an operator does at the first start. With an arbiter, that is nothing.
 func (a *arena) bootstrap() {
-	if _, err := a.raftlock("init", "--pause", "0s", "--timeout", recovery.String()); err != nil {
-		a.t.Fatal(err)
+	if !a.arbiter {
+		if _, err := a.raftlock("init", "--pause", "0s", "--timeout", recovery.String()); err != nil {
+			a.t.Fatal(err)
+		}
 	}
 	a.awaitVoters()
 	a.checkRouting()

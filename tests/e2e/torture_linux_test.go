@@ -41,21 +41,24 @@ func TestTorture(t *testing.T) {
 	}
 	long := *tortureFlag / 3 // the last third is TestKillAll's
 	bin, traced := buildTortureCommand(t), findTracer(t)
-	missing := map[string]bool{} // the kinds of fault that must still happen
-	for _, f := range faults() {
+	missing := map[string]bool{}                                              // the kinds of fault that must still happen
+	layouts := []layout{{instances: 4, voters: 3}, {instances: 5, voters: 5}} // the first has a spare
+	switch {
+	case *arbiterFlag: // it runs without TestKillAll
+		layouts = []layout{{instances: 2, voters: 2, arbiter: true}, {instances: 4, voters: 3, arbiter: true}, {instances: 5, voters: 5, arbiter: true}}
+	case *fixedFlag:
+		layouts = []layout{{instances: 3, voters: 3, fixed: true}, {instances: 5, voters: 5, fixed: true}}
+	}
+	for _, f := range layouts[len(layouts)-1].faults() {
 		if *tortureFlag >= time.Minute && (traced != "" || !f.traces) {
 			missing[f.name] = true
 		}
 	}
-	for _, size := range []int{3, 5} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			l := layout{instances: size, voters: size, fixed: *fixedFlag}
-			if size == 3 && !l.fixed {
-				l.instances++ // a spare, as in the manifests
-			}
+	for _, l := range layouts {
+		t.Run(fmt.Sprint(l.voters), func(t *testing.T) {
 			a := newArena(t, bin, traced, l)
 			// The last cluster goes on until every kind has happened, however slow the machine is.
-			for end := time.Now().Add(long); !t.Failed() && (time.Now().Before(end) || size == 5 && len(missing) > 0); a.rounds++ {
+			for end := time.Now().Add(long); !t.Failed() && (time.Now().Before(end) || l.voters == 5 && len(missing) > 0); a.rounds++ {
 				a.round()
 				maps.DeleteFunc(missing, func(kind string, _ bool) bool { return a.struck[kind] > 0 })
 			}
@@ -68,7 +71,11 @@ func TestTorture(t *testing.T) {
 type layout struct {
 	instances, voters int
 	fixed             bool // fixed members without TLS, instead of Join with a secret
+	arbiter           bool // Join with ephemeral directories and an arbiter
 }
+
+// wantedVoters is the setting, which a pair cannot fill.
+func (l layout) wantedVoters() int { return max(3, l.voters) }
 
 // arena is a cluster of processes, the programs that use it, and who torments
 // them. Its methods must be called from the test's own goroutine.
@@ -89,6 +96,7 @@ type arena struct {
 	customers []*guest
 	born      int // customers so far
 	probe     *journal
+	lease     *lease // nil without an arbiter
 
 	struck  map[string]int
 	rounds  int
@@ -105,6 +113,9 @@ func newArena(t *testing.T, bin, tracer string, l layout) *arena {
 		a.connectFixed()
 	} else {
 		a.connectJoin()
+	}
+	if a.arbiter {
+		a.connectArbiter()
 	}
 	t.Cleanup(a.keep) // when those who write have ended: they are killed by what comes below
 	t.Cleanup(func() {
@@ -208,6 +219,9 @@ func (a *arena) closeServers() {
 	if !a.fixed {
 		a.severPeers()
 	}
+	if a.arbiter { // or one of a pair would go on alone
+		a.severArbiter()
+	}
 	var closing sync.WaitGroup
 	for _, s := range a.servers {
 		closing.Go(func() {
@@ -265,7 +279,7 @@ func (a *arena) draw(most int) fault {
 				return f
 			}
 		}
-		fresh := slices.DeleteFunc(faults(), func(f fault) bool { return f.traces && a.tracer == "" })
+		fresh := slices.DeleteFunc(a.faults(), func(f fault) bool { return f.traces && a.tracer == "" })
 		a.d.Shuffle(len(fresh), func(i, j int) { fresh[i], fresh[j] = fresh[j], fresh[i] })
 		a.deck = append(a.deck, fresh...)
 	}
@@ -283,6 +297,8 @@ func (a *arena) fits(f fault, most int) bool {
 		}
 	}
 	switch {
+	case f.arbiter && slices.ContainsFunc(a.faults(), func(other fault) bool { return other.arbiter && a.claimed[other.name] }):
+		return false
 	case f.members == 0:
 		return true
 	case f.last && a.claimed[f.name]: // two lost disks of three are too many
@@ -473,10 +489,14 @@ func (a *arena) embedConfig(s *server) embed.Config {
 	if a.fixed {
 		return embed.Config{Name: s.name, DataDir: s.dir, InitialCluster: a.listen}
 	}
-	return embed.Config{
-		Name: s.name, DataDir: s.dir, Join: a.endpoints(), Secret: a.secret, Voters: a.voters,
+	cfg := embed.Config{
+		Name: s.name, DataDir: s.dir, Join: a.endpoints(), Secret: a.secret, Voters: a.wantedVoters(),
 		ListenPeer: a.listen[s.name], AdvertisePeer: a.clients[s.name].addr(), LeaveTimeout: time.Millisecond,
 	}
+	if a.arbiter {
+		cfg.Ephemeral, cfg.Arbiter = true, a.lease.store()
+	}
+	return cfg
 }
 
 // judge has the real command check what all programs saw.
@@ -488,6 +508,10 @@ func (a *arena) judge() {
 		a.t.Fatal(err)
 	}
 	a.report(h)
+	if a.arbiter {
+		a.judgeWithTakeovers(h)
+		return
+	}
 	begun := time.Now()
 	out, err := a.raftlock("check", name)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -174,6 +175,24 @@ func TestSurvivorOfAPairKeepsItsLocks(t *testing.T) {
 			s.keeps(remote)
 			s.Start("")
 			s.Settle()
+		})
+	}
+}
+
+func TestPairHoldsAsSoonAsItIsReported(t *testing.T) {
+	for range testsize.Pick(3, 30) {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, testcluster.DeploymentConfig{Arbiter: true})
+			both := start(s.Deployment, 2)
+			leader := -1
+			for begun := time.Now(); leader < 0 && time.Since(begun) < time.Minute; time.Sleep(10 * time.Millisecond) {
+				leader = slices.IndexFunc(both, func(i *testcluster.Instance) bool {
+					m := i.Metrics(t.Context())
+					return m.Raft.IsLeader && m.Instance.Arbiter.Paired
+				})
+			}
+			s.Kill(both[leader])
+			s.grantsWithin(15*time.Second, both[1-leader].Client())
 		})
 	}
 }

@@ -173,7 +173,7 @@ func (r *Replica) Review() Review {
 }
 
 func (r *Replica) pair() (none [2]uint64) {
-	if r.roster.Voters() != 2 || r.mandate.wantsChange || r.changes.flight != nil || r.applied < r.commit {
+	if r.roster.Voters() != 2 || r.mandate.wantsChange || r.changes.flight != nil {
 		return none
 	}
 	var complete []uint64

@@ -143,7 +143,16 @@ func TestVotersAreNoPairWhileOneLacksCommittedEntries(t *testing.T) {
 	l.acquire(leader, "a", "holder", time.Second)
 	demotion := &membership.Change{Kind: membership.Demote, Name: "n3", Since: leader.r.roster.Find("n3").Since, Node: 3}
 	leader.r.proposeChange(demotion, nil)
-	if l.settle(); leader.r.roster.Voters() != 2 || leader.r.Review().Pair != [2]uint64{} {
-		t.Errorf("%d voters, and the pair %v", leader.r.roster.Voters(), leader.r.Review().Pair)
+	review := func() Review {
+		leader.r.Review() // it takes the wish to promote the learner again, which also prevents a pair
+		return leader.r.Review()
+	}
+	l.settle()
+	if v := review(); !v.Leads || v.Roster.Voters() != 2 || v.Pair != [2]uint64{} {
+		t.Fatalf("%+v", v)
+	}
+	l.nodes[1].cut = false
+	if l.pass(testElection / 2); review().Pair != [2]uint64{1, 2} {
+		t.Error("they are no pair after the follower has caught up")
 	}
 }

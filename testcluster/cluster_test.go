@@ -123,6 +123,8 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/adapter/protocol",  // likewise
 		"github.com/raftlock/raftlock/internal/adapter/tunnel",    // likewise
 		"github.com/raftlock/raftlock/internal/cluster/autopilot", // likewise
+		"github.com/raftlock/raftlock/arbiter",                    // likewise
+		"github.com/raftlock/raftlock/fence",                      // for arbiter; both use only the standard library
 		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased
 		"github.com/raftlock/raftlock/internal/grouprecord",       // for guard
 		"github.com/raftlock/raftlock/internal/base/connlimit",

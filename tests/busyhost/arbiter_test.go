@@ -33,10 +33,14 @@ func TestSpikeCausesNoTakeover(t *testing.T) {
 				d.Kill(voters[0])
 			}
 			time.Sleep(90 * time.Second)
-			m := voters[1].Metrics(t.Context()).Instance.Arbiter
+			for _, i := range d.Instances() {
+				if m := i.Metrics(t.Context()).Instance.Arbiter; m.LastTakeover.Reason != "bootstrap" || m.MandateLeft < 20*time.Second || m.Error != "" {
+					t.Errorf("%+v: %+v", c, m)
+				}
+			}
 			runqueue.SetVirtualDelay(0)
-			if err := held.Release(t.Context()); err != nil || m.LastTakeover.Reason != "bootstrap" || m.MandateLeft < 20*time.Second {
-				t.Errorf("%+v: %v, %+v", c, err, m)
+			if err := held.Release(t.Context()); err != nil {
+				t.Errorf("%+v: %v", c, err)
 			}
 		})
 	}

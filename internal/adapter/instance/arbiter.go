@@ -34,6 +34,7 @@ type arbitration struct {
 
 	last      position  // at the last visit
 	visitedAt time.Time // when that began
+	restUntil time.Time // see isDue
 
 	waitsSince time.Time // for a leader, while it could elect one itself or hears no majority
 	hopesSince time.Time // its first renewal without a leader
@@ -63,6 +64,7 @@ func (in *Instance) arbitrate() {
 			if in.life.Ctx.Err() != nil {
 				return
 			}
+			a.restUntil = time.Now().Add(min(2*time.Since(a.visitedAt), a.grace()/4))
 			pause := in.interval / 5 // the node may ask again at once
 			if a.noteOutcome(err); err != nil {
 				pause = a.renewalInterval() / 3
@@ -138,6 +140,8 @@ func (a *arbitration) isDue(k *knowledge) bool {
 	switch {
 	case k.arbiter.failure != nil, !k.arbiter.proved && a.last.led:
 		return true
+	case a.last.renews && time.Now().Before(a.restUntil): // with a slow arbiter, one writer could keep the others out
+		return false
 	case a.last.leads && k.view.Voters() == 2 && r != nil && !r.Off && r.Pair == autopilot.Pair{}:
 		return since >= 2*a.interval
 	case a.last.leads, !a.last.led, k.seat != nil && a.mandateLeft(k) == 0:

@@ -160,6 +160,13 @@ func (u *unattended) expectProgress() {
 			u.t.Fatalf("%d pieces of work have finished in %v after the faults: %v", u.finished.Load()-before, limit, u.Instances()[0].Probe(u.ctx))
 		}
 	}
+	// A dead one of three voters goes only when an instance can replace it.
+	var spares []*testcluster.Instance
+	for len(u.Instances()) < 3 {
+		spares = append(spares, u.adopt(u.Start("")))
+	}
+	u.Settle()
+	u.end(u.Stop, spares...)
 	u.Settle()
 }
 

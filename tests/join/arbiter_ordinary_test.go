@@ -118,8 +118,8 @@ func TestArbiterDoesNothingOnAnOrdinaryDay(t *testing.T) {
 	for name, day := range ordinaryDays {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if testsize.Raced(!strings.Contains(name, "crash"), false) {
-				t.Skip("the race detector sees the same code on the day with a crash")
+			if !strings.Contains(name, "crash") {
+				mostlyIdle(t)
 			}
 			if with, without := failedOn(t, day, true), failedOn(t, day, false); with > without+2 {
 				t.Errorf("%d pieces of work have failed, and %d without an arbiter", with, without)
@@ -153,6 +153,7 @@ func failedOn(t *testing.T, day func(*site), arbiter bool) (failed int64) {
 
 // The outage begins at each moment of the renewals' cycle.
 func TestOutageOfTwoThirdsOfTheGraceCostsNoMandate(t *testing.T) {
+	mostlyIdle(t)
 	arbitrated(t, 3, func(t *testing.T, s *site) {
 		for shift := time.Duration(0); shift < 4*time.Second; shift += testsize.Pick(1300*time.Millisecond, 300*time.Millisecond) {
 			time.Sleep(arbiterGrace/2 + shift)
@@ -176,6 +177,7 @@ func TestOutageOfTwoThirdsOfTheGraceCostsNoMandate(t *testing.T) {
 }
 
 func TestSameGenerationGoesOnAfterALongOutage(t *testing.T) {
+	mostlyIdle(t)
 	for _, n := range []int{1, 2, 4} {
 		arbitrated(t, n, func(t *testing.T, s *site) {
 			s.Arbiter().Down()
@@ -196,6 +198,7 @@ func TestSameGenerationGoesOnAfterALongOutage(t *testing.T) {
 }
 
 func TestOnlyTheFirstUseOfALongerTTLNeedsTheArbiter(t *testing.T) {
+	mostlyIdle(t)
 	arbitrated(t, 3, func(t *testing.T, s *site) {
 		acquire := func(lock string, ttl time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -225,6 +228,7 @@ func TestOnlyTheFirstUseOfALongerTTLNeedsTheArbiter(t *testing.T) {
 }
 
 func TestRolloutsTurnTheArbiterOnAndOff(t *testing.T) {
+	mostlyIdle(t)
 	for _, n := range []int{1, 2, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t, testcluster.DeploymentConfig{})
@@ -282,6 +286,7 @@ func TestRolloutWaitsForAnInstanceThatCannotUseItsArbiter(t *testing.T) {
 }
 
 func TestNonMembersLeaveTheArbiterAlone(t *testing.T) {
+	mostlyIdle(t)
 	requests := func(instances int) (n int) {
 		arbitrated(t, instances, func(_ *testing.T, s *site) {
 			before := s.Arbiter().Requests()

@@ -50,6 +50,13 @@ func arbitrated(t *testing.T, instances int, test func(*testing.T, *site)) {
 	})
 }
 
+// mostlyIdle skips a test in "make race". Minutes of heartbeats are slow there, and the simulation runs the same code.
+func mostlyIdle(t *testing.T) {
+	if testsize.Raced(true, false) {
+		t.Skip("too slow for a short run under the race detector")
+	}
+}
+
 // grantsWithin takes a new lock, and checks that its token is the highest so far.
 func (s *site) grantsWithin(limit time.Duration, c client.Client) (took time.Duration) {
 	s.t.Helper()
@@ -144,6 +151,7 @@ func (s *site) says(text, want string) {
 }
 
 func TestArbiterBootstrapsAnyNumberOfInstances(t *testing.T) {
+	mostlyIdle(t)
 	for _, n := range []int{1, 2, 3, 10} {
 		arbitrated(t, n, func(t *testing.T, s *site) {
 			if s.beganBy(autopilot.Bootstrap); len(s.Settle()) != min(n, 3) {
@@ -233,6 +241,7 @@ func TestOneSideOfAPartitionedPairServes(t *testing.T) {
 }
 
 func TestPairKeepsTheRestOfAnEarlierPause(t *testing.T) {
+	mostlyIdle(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, InitPause: 2 * time.Minute})
 		start(s.Deployment, 2)
@@ -264,6 +273,7 @@ func TestVotersOfAPairDoNotChangeWithoutTheArbiter(t *testing.T) {
 }
 
 func TestClusterHealsAfterItsQuorumIsKilled(t *testing.T) {
+	mostlyIdle(t)
 	for _, killed := range []int{2, 3} {
 		arbitrated(t, 3, func(t *testing.T, s *site) {
 			voters := s.Settle()
@@ -300,6 +310,7 @@ func TestScaleToZeroAndBack(t *testing.T) {
 }
 
 func TestStartAfterAStopWaitsForLeasesThatMayRun(t *testing.T) {
+	mostlyIdle(t)
 	arbitrated(t, 1, func(t *testing.T, s *site) {
 		held := s.hold(s.remote, "long", 3*time.Minute)
 		s.Stop(s.Instances()...)
@@ -312,6 +323,7 @@ func TestStartAfterAStopWaitsForLeasesThatMayRun(t *testing.T) {
 
 // The old cluster still has its quorum and its holders, but has lost the arbiter.
 func TestHiddenClusterStopsBeforeItsSuccessorServes(t *testing.T) {
+	mostlyIdle(t)
 	for _, ttl := range []time.Duration{usualTTL, 3 * time.Minute} {
 		arbitrated(t, 3, func(t *testing.T, s *site) {
 			old := s.Settle()
@@ -383,6 +395,7 @@ func TestFinishedWorkOutlivesAllInstances(t *testing.T) {
 
 // The survivor was cut off before the work was done, so only the arbiter knows of it.
 func TestTakeoverAddsFinishedWorkToAStaleLog(t *testing.T) {
+	mostlyIdle(t)
 	arbitrated(t, 3, func(t *testing.T, s *site) {
 		voters := s.Settle()
 		once := func(c client.Client) bool {

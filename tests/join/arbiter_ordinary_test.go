@@ -85,8 +85,7 @@ var ordinaryDays = map[string]func(*site){
 		s.Arbiter().Heal()
 	},
 	"newcomer reaches only the arbiter": func(s *site) {
-		newcomer := s.Start("")
-		s.Partition(newcomer)
+		startHidden(s.Deployment, 1)
 		time.Sleep(3 * arbiterGrace)
 		s.Heal()
 	},
@@ -102,7 +101,7 @@ var ordinaryDays = map[string]func(*site){
 	},
 	"deleted record": func(s *site) {
 		s.Arbiter().Delete()
-		s.Partition(s.Start(""))
+		startHidden(s.Deployment, 1)
 		time.Sleep(2 * arbiterGrace)
 		s.Heal()
 	},
@@ -187,7 +186,7 @@ func TestSameGenerationGoesOnAfterALongOutage(t *testing.T) {
 					t.Fatal("a lock was granted without a mandate")
 				}
 			}
-			s.Partition(s.Start(""))
+			startHidden(s.Deployment, 1)
 			time.Sleep(3 * arbiterGrace)
 			s.Arbiter().Heal()
 			s.servesWithin(10 * time.Second)
@@ -258,10 +257,9 @@ func TestRolloutsTurnTheArbiterOnAndOff(t *testing.T) {
 func TestRecordThatIsOffIsNeverTakenOver(t *testing.T) {
 	arbitrated(t, 1, func(t *testing.T, s *site) {
 		s.UseArbiter(false)
-		without := s.Replace(s.Instances()[0])
+		s.Replace(s.Instances()[0])
 		s.UseArbiter(true)
-		newcomer := s.Start("")
-		s.Partition(without)
+		newcomer := startHidden(s.Deployment, 1)[0]
 		time.Sleep(healTime)
 		s.says(s.health(newcomer), "the arbiter is off")
 	})

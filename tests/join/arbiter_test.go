@@ -50,6 +50,18 @@ func arbitrated(t *testing.T, instances int, test func(*testing.T, *site)) {
 	})
 }
 
+// startHidden starts instances that never reach the running ones. Those are frozen until the partition stands.
+func startHidden(d *testcluster.Deployment, n int) []*testcluster.Instance {
+	old := d.Instances()
+	for _, i := range old {
+		d.Pause(i)
+		defer d.Resume(i)
+	}
+	hidden := start(d, n)
+	d.Partition(old...)
+	return hidden
+}
+
 // mostlyIdle skips a test in "make race". Minutes of heartbeats are slow there, and the simulation runs the same code.
 func mostlyIdle(t *testing.T) {
 	if testsize.Raced(true, false) {
@@ -136,6 +148,9 @@ func (s *site) beganBy(want autopilot.TakeoverReason) {
 }
 
 func (s *site) health(i *testcluster.Instance) string {
+	if err := i.Probe(s.t.Context()); err != nil { // the client of a non-member would ask the voters
+		return err.Error()
+	}
 	health, err := i.Client().Health(s.t.Context(), &client.HealthRequest{})
 	if err != nil {
 		return err.Error()
@@ -329,8 +344,7 @@ func TestHiddenClusterStopsBeforeItsSuccessorServes(t *testing.T) {
 			old := s.Settle()
 			held := s.hold(old[1].Client(), "contended", ttl)
 			s.Arbiter().Cut(old...)
-			fresh := start(s.Deployment, 3)
-			s.Partition(old...)
+			fresh := startHidden(s.Deployment, 3)
 			s.grantsWithin(arbiterGrace+ttl+25*time.Second, fresh[0].Client())
 			if next := s.hold(fresh[1].Client(), "contended", ttl); held.Err() == nil || next.Token() <= held.Token() {
 				t.Fatalf("tokens %d and %d; the old holder has %v", held.Token(), next.Token(), held.Err())
@@ -533,11 +547,10 @@ func TestForeignRecordIsNeverTakenOver(t *testing.T) {
 func TestNewcomerDoesNotBootstrapBesideASilentAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, testcluster.DeploymentConfig{})
-		old := startEphemeral(s.Deployment, 3)
+		startEphemeral(s.Deployment, 3)
 		check(t, s.Init(0))
 		s.UseArbiter(true)
-		fresh := s.Start("")
-		s.Partition(old...)
+		fresh := startHidden(s.Deployment, 1)[0]
 		time.Sleep(healTime)
 		s.says(s.health(fresh), "has not answered")
 	})

@@ -181,8 +181,7 @@ func (u *unattended) loseRecord() {
 	u.Settle()
 	time.Sleep(shortGrace / 2)
 	[]func(){u.Arbiter().Delete, restore}[u.dice.IntN(2)]()
-	hidden := u.adopt(u.Start(""))
-	u.Partition(hidden)
+	hidden := u.adopt(startHidden(u.Deployment, 1)[0])
 	time.Sleep(shortGrace)
 	if slices.Contains([]string{"voter", "learner"}, hidden.Role()) && hidden.Node().IsLeader() {
 		u.t.Fatal("a newcomer has taken over a living cluster")

@@ -48,6 +48,8 @@ func (s *server) command(pattern string, args ...string) *exec.Cmd {
 	}
 	cmd := exec.Command(found[len(found)-1], args...)
 	cmd.Dir, cmd.SysProcAttr = s.dir, &syscall.SysProcAttr{Credential: s.user, Pdeathsig: syscall.SIGKILL}
+	// At its start, MariaDB deletes all temporary tables in this directory, also those of another server.
+	cmd.Env = append(cmd.Environ(), "TMPDIR="+s.dir)
 	return cmd
 }
 

@@ -51,7 +51,8 @@
 //     follower, so the follower's callers should move.
 //   - markHoldingBack: RejectHint of MsgApp and MsgHeartbeat says that a renewal may be
 //     uncommitted, so the follower must not count this time as cluster time.
-//   - tellDelay: LogTerm and RejectHint of MsgHeartbeatResp carry a busy sender's scheduling delay.
+//   - tellDelay: LogTerm and RejectHint of MsgHeartbeatResp, and of a granted vote or pre-vote, carry
+//     a busy sender's scheduling delay.
 //
 // We change when things happen:
 //

@@ -41,7 +41,7 @@ func (r *Replica) DialRefused(peer uint64, roundTrip time.Duration) {
 	r.early = earlyCampaign{
 		next:  r.now.Add(turn/4 + time.Duration(rank)*turn), // the first gives the others time to notice
 		every: time.Duration(len(voters)) * turn,
-		until: r.now.Add(time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick + r.Allowance()),
+		until: r.now.Add(r.plainTimeout() + r.Allowance()),
 	}
 }
 

@@ -29,6 +29,13 @@ type harness struct {
 	t     *testing.T
 	now   time.Time
 	nodes []*testNode
+	late  []lateMessage
+}
+
+// lateMessage is on its way from or to a node with a lag.
+type lateMessage struct {
+	*raftpb.Message
+	due time.Time
 }
 
 const (
@@ -55,6 +62,7 @@ type testNode struct {
 	deaf     bool          // nothing arrives
 	stopped  bool          // it takes no turns: SIGSTOP
 	slept    time.Duration // its clock stood still for so long
+	lag      time.Duration // of each message of raft from or to it
 	diskHung bool
 	mayEnd   bool // its removal stops it, and does not fail the test
 	// refuses is a type of message that does not arrive here.
@@ -223,8 +231,11 @@ func (l *harness) send(from *testNode, m *raftpb.Message) {
 		from.inbox = append(from.inbox, m) // the disk's answer
 		return
 	}
-	if to == from || l.joined(from, to) && m.GetType() != to.refuses {
+	switch arrives := l.joined(from, to) && m.GetType() != to.refuses; {
+	case to == from, arrives && from.lag+to.lag == 0:
 		to.inbox = append(to.inbox, m)
+	case arrives:
+		l.late = append(l.late, lateMessage{m, l.now.Add(from.lag + to.lag)})
 	}
 }
 
@@ -269,6 +280,12 @@ func (l *harness) pass(d time.Duration) {
 	l.t.Helper()
 	for ; d > 0; d -= testTick {
 		l.now = l.now.Add(testTick)
+		l.late = slices.DeleteFunc(l.late, func(m lateMessage) bool {
+			if to := l.node(m.GetTo()); !m.due.After(l.now) {
+				to.inbox = append(to.inbox, m.Message)
+			}
+			return !m.due.After(l.now)
+		})
 		for _, n := range l.nodes {
 			l.turn(n, 1)
 		}

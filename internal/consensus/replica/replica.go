@@ -288,7 +288,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return nil
 	}
 	r.noteDelay(m)
-	r.forgetCampaigningLeader(m)
+	r.heedPreVote(m)
 	r.noteHandOver(m)
 	r.noteOwnVote(m)
 	r.changes.noteAnswer(m)
@@ -310,7 +310,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		r.refresh()
 		if m.GetFrom() == r.lead && m.GetTerm() == r.term {
-			r.beat = r.ticks
+			r.beat, r.slowness.leaderHeard = r.ticks, r.now
 			r.noteSilence(m)
 			// A leader counts from its first entry on. The time before that entry
 			// is time without a leader.

@@ -23,10 +23,11 @@ type slowness struct {
 	own   time.Duration
 	peers map[uint64]reportedDelay // only those that need an allowance
 
-	credit      time.Duration // towards the next tick that counts
-	skipped     int           // ticks
-	aloneSince  time.Time     // since when this leader is busy beside an idle quorum; else zero
-	settledTerm uint64        // the last term in which it has decided about a hand-over
+	credit       time.Duration // towards the next tick that counts
+	skipped      int           // ticks
+	aloneSince   time.Time     // since when this leader is busy beside an idle quorum; else zero
+	nextHandOver time.Time     // the earliest one
+	leaderHeard  time.Time     // by this follower
 }
 
 type reportedDelay struct {
@@ -34,9 +35,13 @@ type reportedDelay struct {
 	until time.Time
 }
 
-// handOverAfter is how long a busy leader keeps the leadership beside an idle quorum. That
-// outlasts the effect of one short burst on runqueue.Delay.
-const handOverAfter = 5 * time.Second
+const (
+	// handOverAfter is how long a busy leader keeps the leadership beside an idle quorum. That
+	// outlasts the effect of one short burst on runqueue.Delay.
+	handOverAfter = 5 * time.Second
+	// handOverPause lies between two tries of one member, because the load may follow the leadership.
+	handOverPause = time.Minute
+)
 
 // SetDelay takes the scheduling delay of this process. Call it after Begin.
 func (r *Replica) SetDelay(delay time.Duration) { r.slowness.own = delay }
@@ -60,7 +65,9 @@ func (r *Replica) Allowance() time.Duration {
 // skipsTick reports whether a tick must not count. It sends the heartbeats that raft would have sent.
 func (r *Replica) skipsTick() bool {
 	s := &r.slowness
-	maps.DeleteFunc(s.peers, func(_ uint64, peer reportedDelay) bool { return r.now.After(peer.until) })
+	if r.role != raft.StateCandidate { // it hears nothing between a pre-vote and the vote
+		maps.DeleteFunc(s.peers, func(_ uint64, peer reportedDelay) bool { return r.now.After(peer.until) })
+	}
 	r.watchOwnDelay()
 	length := r.cfg.Tick + r.Allowance()/time.Duration(r.cfg.ElectionTicks)
 	if s.credit += r.cfg.Tick; s.credit >= length {
@@ -75,53 +82,70 @@ func (r *Replica) skipsTick() bool {
 	return true
 }
 
-// watchOwnDelay hands over if this leader stays busy while a quorum is idle. It tries once in a
-// term. A successor that gets busy at once does not try: the load evidently follows the leadership.
+// watchOwnDelay hands over if this leader stays busy beside a quorum that is much faster.
 func (r *Replica) watchOwnDelay() {
 	s, voters := &r.slowness, r.conf.GetVoters()
 	unfit := voters
-	if s.own >= runqueue.Busy && r.leads() && !r.leader.handingOver && s.settledTerm != r.term {
-		unfit = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return s.peers[id].delay == 0 && r.links.reaches(id, r.ticks) })
+	if s.own >= runqueue.Busy && r.leads() && !r.leader.handingOver && r.now.After(s.nextHandOver) {
+		unfit = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool {
+			return s.peers[id].delay < min(s.own/2, runqueue.Busy) && r.links.reaches(id, r.ticks)
+		})
 	}
 	switch {
 	case len(voters)-len(unfit) <= len(voters)/2:
 		s.aloneSince = time.Time{}
-	case r.handedTerm == r.term && r.ticks-r.leadSince <= 2*stallTimeouts*r.cfg.ElectionTicks:
-		s.settledTerm = r.term
 	case s.aloneSince.IsZero():
 		s.aloneSince = r.now
 	case r.now.Sub(s.aloneSince) >= handOverAfter:
 		r.cfg.Logger.Info("transferring leadership to an idle member, because this process is busy", "scheduling_delay", s.own)
-		s.settledTerm, r.leader.asked = r.term, unfit
+		s.nextHandOver, r.leader.asked = r.now.Add(handOverPause), unfit
 		r.HandOver()
 	}
 }
 
-// delayVersion is in LogTerm of a MsgHeartbeatResp whose RejectHint is the sender's scheduling delay
-// in milliseconds. raft uses neither field there, and older builds ignore them.
+// delayVersion is in LogTerm of a message whose RejectHint is the sender's scheduling delay in milliseconds.
 const delayVersion = 1
 
-// tellDelay adds this member's delay to the answer to a heartbeat, if it needs an allowance.
-func (r *Replica) tellDelay(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeatResp && runqueue.Allowance(r.slowness.own) > 0 {
-		m.LogTerm, m.RejectHint = new(uint64(delayVersion)), new(uint64(r.slowness.own.Milliseconds()))
+// carriesDelay reports whether m answers another member's heartbeat, or grants it a vote or pre-vote.
+// raft uses neither field there, and older builds ignore them.
+func carriesDelay(m *raftpb.Message) bool {
+	t := m.GetType()
+	return (t == raftpb.MsgHeartbeatResp || t == raftpb.MsgVoteResp || t == raftpb.MsgPreVoteResp) && !m.GetReject() && m.GetFrom() != m.GetTo()
+}
+
+// tellDelay adds this member's delay to its answers, if it needs an allowance.
+func (r *Replica) tellDelay(answers ...*raftpb.Message) {
+	for _, m := range answers {
+		if carriesDelay(m) && runqueue.Allowance(r.slowness.own) > 0 {
+			m.LogTerm, m.RejectHint = new(uint64(delayVersion)), new(uint64(r.slowness.own.Milliseconds()))
+		}
 	}
 }
 
 // noteDelay takes what tellDelay has added. It counts until the next one is overdue, whatever
 // else the peer sends: a Pulse tells no delay.
 func (r *Replica) noteDelay(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgHeartbeatResp && m.GetLogTerm() == delayVersion {
+	if carriesDelay(m) && m.GetLogTerm() == delayVersion {
 		delay := time.Duration(min(m.GetRejectHint(), uint64(runqueue.MaxAllowance.Milliseconds()))) * time.Millisecond
-		r.slowness.peers[m.GetFrom()] = reportedDelay{delay, r.now.Add(time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick + runqueue.Allowance(delay)/4)}
+		r.slowness.peers[m.GetFrom()] = reportedDelay{delay, r.now.Add(r.plainTimeout() + runqueue.Allowance(delay)/4)}
 	}
 }
 
-// forgetCampaigningLeader frees a slow follower to vote if its own leader asks for votes. That one
-// has stepped down at the start of a spike, before it had heard of any delay.
-func (r *Replica) forgetCampaigningLeader(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgPreVote && m.GetFrom() == r.lead && m.GetTerm() > r.term && r.Allowance() > 0 {
+// heedPreVote frees a slow follower to vote before its own long timeout has passed:
+//   - Its leader asks for votes. That one has stepped down at the start of a spike, before it had heard of any delay.
+//   - Another member has given the leader up, and this one misses it, too. Heartbeats come in clumps
+//     here, but those are at most two delays apart.
+func (r *Replica) heedPreVote(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgPreVote || m.GetTerm() <= r.term || r.role != raft.StateFollower || r.Allowance() == 0 {
+		return
+	}
+	if s := &r.slowness; m.GetFrom() == r.lead || r.now.Sub(s.leaderHeard) > r.plainTimeout()+2*s.own {
 		_ = r.raw.ForgetLeader() // never fails on a follower
 		r.refresh()
 	}
+}
+
+// plainTimeout is the shortest election timeout without an allowance.
+func (r *Replica) plainTimeout() time.Duration {
+	return time.Duration(r.cfg.ElectionTicks) * r.cfg.Tick
 }

@@ -94,32 +94,96 @@ func TestOnlyALeaderThatStaysBusyAloneHandsOver(t *testing.T) {
 	}
 }
 
-func TestLoadThatFollowsTheLeadershipCostsOneHandOver(t *testing.T) {
+func TestBusyLeaderHandsOverOnlyToMuchFasterFollowers(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		leader, followers time.Duration
+		handsOver         bool
+	}{{300 * ms, 60 * ms, true}, {300 * ms, 160 * ms, false}, {900 * ms, 160 * ms, true}, {900 * ms, runqueue.Busy, false}} {
+		l := newHarness(t, 3)
+		old := l.leader()
+		setDelay(c.followers, l.nodes...)
+		setDelay(c.leader, old)
+		if l.pass(2 * handOverAfter); old.r.leads() == c.handsOver {
+			t.Errorf("%+v: member %d leads", c, old.r.lead)
+		}
+	}
+}
+
+// It may have inherited a job from a leader that was restarted.
+func TestSuccessorThatGetsBusyAtOnceHandsOver(t *testing.T) {
+	l := newHarness(t, 3)
+	first := l.leader()
+	first.r.HandOver()
+	l.until(func() bool { return !first.r.leads() })
+	successor := l.leader()
+	setDelay(testDelay, successor)
+	requireBetween(t, "its term", l.until(func() bool { return !successor.r.leads() }), handOverAfter, handOverAfter+time.Second)
+}
+
+func TestLoadThatFollowsTheLeadershipCostsEachMemberOneHandOverAMinute(t *testing.T) {
 	l := newHarness(t, 3)
 	term := l.leader().r.term
-	for range 200 {
-		setDelay(0, l.nodes...)
-		setDelay(testDelay, l.leader())
+	for minute := range uint64(2) {
+		for range handOverPause / testElection {
+			setDelay(0, l.nodes...)
+			setDelay(testDelay, l.leader())
+			l.pass(testElection)
+		}
+		if elections := l.leader().r.term - term; elections != 3*(minute+1) {
+			t.Errorf("%d elections in %d minutes", elections, minute+1)
+		}
+	}
+}
+
+func TestOneBusyFollowerDoesNotHoldUpAFailover(t *testing.T) {
+	l := newHarness(t, 3)
+	old, busy, idle := l.leader(), l.nodes[1], l.nodes[2]
+	setDelay(testDelay, busy)
+	busy.lag = 5 * testDelay / 2 // a vote also waits for the goroutine that writes it
+	l.pass(5 * time.Second)
+	old.stopped = true
+	const roundTrips = 2 // for the pre-vote and the vote
+	requireBetween(t, "the election", l.until(idle.r.leads), 0, 2*testDelay+roundTrips*2*busy.lag+5*testElection)
+}
+
+// The other follower is cut off from the leader, and asks for votes all the time.
+func TestBusyFollowerStaysWithALeaderThatItHearsInClumps(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, busy := l.leader(), l.nodes[1]
+	setDelay(testDelay, busy)
+	l.pass(time.Second)
+	l.nodes[2].cutFrom = leader.id
+	term := leader.r.term
+	for range 20 {
+		busy.cutFrom = leader.id
+		l.pass(2 * testDelay)
+		busy.cutFrom = 0
 		l.pass(testElection)
 	}
-	if elections := l.leader().r.term - term; elections != 1 {
-		t.Errorf("%d elections", elections)
+	if !leader.r.leads() || leader.r.term != term {
+		t.Errorf("member %d leads term %d", leader.r.lead, leader.r.term)
 	}
 }
 
 func TestDelayOfVersion1(t *testing.T) {
-	const fixture = "08091802280158d804"
-	l := newHarness(t, 3)
-	setDelay(testDelay, l.nodes[1])
-	m := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(uint64(2))}
-	l.nodes[1].r.tellDelay(m)
-	if sent, err := proto.Marshal(m); err != nil || hex.EncodeToString(sent) != fixture {
-		t.Errorf("it sends %x (%v)", sent, err)
-	}
-	r := l.leader().r
-	r.noteDelay(m)
-	m.LogTerm, m.RejectHint = new(uint64(2)), new(uint64(7)) // a later version is ignored
-	if r.noteDelay(m); r.slowness.peers[2].delay != testDelay {
-		t.Errorf("it reads %+v", r.slowness.peers)
+	for kind, fixture := range map[raftpb.MessageType]string{
+		raftpb.MsgHeartbeatResp: "08091802280158d804", raftpb.MsgVoteResp: "08061802280158d804", raftpb.MsgPreVoteResp: "08121802280158d804",
+	} {
+		l := newHarness(t, 3)
+		setDelay(testDelay, l.nodes[1])
+		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(2))}
+		l.nodes[1].r.tellDelay(m)
+		if sent, err := proto.Marshal(m); err != nil || hex.EncodeToString(sent) != fixture {
+			t.Errorf("%v: it sends %x (%v)", kind, sent, err)
+		}
+		r := l.leader().r
+		r.noteDelay(m)
+		m.Reject, m.RejectHint = new(true), new(uint64(7)) // in a refusal, LogTerm is a term
+		r.noteDelay(m)
+		m.Reject, m.LogTerm = nil, new(uint64(2)) // a later version is ignored
+		if r.noteDelay(m); r.slowness.peers[2].delay != testDelay {
+			t.Errorf("%v: it reads %+v", kind, r.slowness.peers)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 )
@@ -13,6 +14,9 @@ import (
 // a write. So a member at which a part has run out also gets a hedged renewal, which waits
 // for as long as the lease lasts. A second renewal does no harm: none shortens a grant.
 // A client in process has no endpoints. Its hedged renewal begins when a whole attempt has run out.
+//
+// In a busy process, the allowance can make the first part longer than the lease. Its answer may
+// be just late, so it goes on. The next member gets a hedged renewal when the plain part is over.
 
 // hedgedRenewals are the hedged renewals of one holder. The zero value is ready.
 type hedgedRenewals struct {
@@ -21,10 +25,10 @@ type hedgedRenewals struct {
 	running sync.WaitGroup
 }
 
-// attempt makes an ordinary renewal. Each timeout in it starts a hedged one, which ends
-// with life at the latest. renew must tell the lease its outcome.
-func (p *hedgedRenewals) attempt(ctx, life context.Context, renew func(context.Context) error) error {
-	err := renew(callctx.Options{OnTimeout: func(e callctx.Endpoint) { p.start(life, e, renew) }}.In(ctx))
+// attempt makes an ordinary renewal, whose time limit without the allowance is plain. Its hedged
+// renewals end with life at the latest. renew must tell the lease its outcome.
+func (p *hedgedRenewals) attempt(ctx, life context.Context, plain time.Duration, renew func(context.Context) error) error {
+	err := renew(callctx.Options{Hedge: func(e callctx.Endpoint) { p.start(life, e, renew) }, HedgeAfter: plain / 2}.In(ctx))
 	if errors.Is(err, ErrTimeout) && ctx.Err() != nil {
 		p.start(life, nil, renew)
 	}

@@ -98,7 +98,7 @@ func (l *holder) renewWhenDue() {
 	begun, life := l.clock.Mark(), l.life()
 	ctx, cancel := l.clock.WithTimeout(life, limit+runqueue.Allowance(delay))
 	defer cancel()
-	err := l.hedges.attempt(ctx, life, func(ctx context.Context) error { return l.renew(ctx, ttl) })
+	err := l.hedges.attempt(ctx, life, limit, func(ctx context.Context) error { return l.renew(ctx, ttl) })
 	took := l.clock.Since(begun)
 	_ = l.step(func(s *lease.State, now clock.Mark) {
 		if err != nil {

@@ -123,6 +123,7 @@ func (r *autoRenewer) Start(ctx context.Context) {
 	go func() {
 		defer close(r.done)
 		defer r.hedges.running.Wait()
+		defer r.hedges.end() // a timer may be starting one
 		defer cancel()
 		r.run(ctx)
 	}()
@@ -233,18 +234,19 @@ func asLoss(err error) error {
 // renew makes one attempt, which leaves time for another one.
 func (r *autoRenewer) renew(ctx context.Context, interval time.Duration, held bool) error {
 	renew := func(ctx context.Context) error { return r.handle.Renew(ctx, r.ttl) }
-	life := ctx
+	life, plain := ctx, interval
 	left, tells := r.horizon.left(r.handle, r.clock.Now())
 	if tells || !held {
 		limit := interval // the lock is over, and a renewal can only tell why
 		if tells {
-			limit = min(left, runqueue.Stretch(lease.AttemptLimit(left, interval, r.ttl)))
+			plain = lease.AttemptLimit(left, interval, r.ttl)
+			limit = min(left, runqueue.Stretch(plain))
 		}
 		limited, cancel := r.clock.WithTimeout(ctx, limit)
 		defer cancel()
 		ctx = limited
 	}
-	return r.hedges.attempt(ctx, life, renew)
+	return r.hedges.attempt(ctx, life, plain, renew)
 }
 
 // sleep waits for the next renewal, or until the lock's end if that is earlier,

@@ -39,6 +39,9 @@ func (p *Place) IsOverloaded() bool {
 	return g.mu.waiting.len() > 0 || now.Before(g.mu.shed.Add(shedCounts)) || !p.freed.Load() && many
 }
 
+// HasCompany reports whether other calls had a place when this one got it.
+func (p *Place) HasCompany() bool { return p.calls > 1 }
+
 // AnswerTime is how long a first answer should take at most; 0 before the first one.
 func (p *Place) AnswerTime() time.Duration {
 	g := p.gate

@@ -39,8 +39,10 @@ type Options struct {
 	OnAcquire func()
 	// OnAdmitted hears that an Acquire has passed the gate, or needs no place there. It must not block.
 	OnAdmitted func(Load)
-	// OnTimeout hears of each endpoint at which an attempt of a Renew has timed out. It must not block.
-	OnTimeout func(Endpoint)
+	// Hedge starts a second Renew at an endpoint, and must not block. It gets each endpoint at which an
+	// attempt has timed out, and the next one if an attempt is still open after HedgeAfter.
+	Hedge      func(Endpoint)
+	HedgeAfter time.Duration
 	// Only sends a Renew to that endpoint alone.
 	Only Endpoint
 

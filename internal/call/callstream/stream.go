@@ -26,16 +26,16 @@ const (
 
 // Stream is the client's end of a stream. All methods may be called concurrently.
 type Stream struct {
-	heard func(*pb.Replies) error
-	wake  chan struct{} // there is something to send
-	pacer pacer
-	done  chan struct{}
-	pool  sync.Pool   // of *Call
-	open  atomic.Bool // changes only under mu
+	heard   func(*pb.Replies) error
+	wake    chan struct{} // there is something to send
+	pacer   pacer
+	greeted chan struct{}
+	done    chan struct{}
+	pool    sync.Pool   // of *Call
+	open    atomic.Bool // changes only under mu
 
 	mu struct {
 		sync.Mutex
-		greeted bool
 		version uint32 // of the member
 		stop    func() // ends the stream; nil until it is greeted
 		out     outbox
@@ -90,7 +90,7 @@ type Call struct {
 // heard is called for each message of the member. If it returns an error, the replies in
 // that message are dropped, and the stream ends.
 func Open(ctx context.Context, conn grpc.ClientConnInterface, heard func(*pb.Replies) error) *Stream {
-	s := &Stream{heard: heard, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	s := &Stream{heard: heard, wake: make(chan struct{}, 1), greeted: make(chan struct{}), done: make(chan struct{})}
 	s.mu.batch, s.pacer.calm = new(batch), make(chan struct{}, 1)
 	go func() {
 		defer close(s.done)
@@ -105,12 +105,11 @@ func (s *Stream) Done() <-chan struct{} { return s.done }
 // IsOpen reports whether the stream takes calls.
 func (s *Stream) IsOpen() bool { return s.open.Load() }
 
+// Greeted is closed when the member has accepted the stream.
+func (s *Stream) Greeted() <-chan struct{} { return s.greeted }
+
 // WasOpen reports whether the member has accepted the stream.
-func (s *Stream) WasOpen() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.greeted
-}
+func (s *Stream) WasOpen() bool { return chans.IsClosed(s.greeted) }
 
 // TellsQueued reports whether the member says when an Acquire waits in its lock's queue.
 func (s *Stream) TellsQueued() bool {

@@ -23,9 +23,8 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	var others sync.WaitGroup
 	defer others.Wait()
 	defer stop()
-	greeted := make(chan struct{})
 	if cc, ok := conn.(*grpc.ClientConn); ok { // a GOAWAY can come with the greeting
-		others.Go(func() { s.watch(ctx, cc, greeted) })
+		others.Go(func() { s.watch(ctx, cc) })
 	}
 	wire, err := pb.NewCallsClient(conn).Open(ctx)
 	if err != nil {
@@ -37,28 +36,28 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	}
 	s.mu.Lock()
 	s.open.Store(true)
-	s.mu.greeted, s.mu.version, s.mu.sweeping, s.mu.stop = true, hello.GetVersion(), true, stop
+	s.mu.version, s.mu.sweeping, s.mu.stop = hello.GetVersion(), true, stop
 	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
+	close(s.greeted)
 	s.mu.Unlock()
 	others.Go(func() {
 		if s.write(ctx, wire) != nil {
 			s.Shut() // the reader learns why, after the replies that have come
 		}
 	})
-	close(greeted)
 	s.end(s.read(wire))
 }
 
 // watch shuts the stream when gRPC gives up its connection. After a GOAWAY, the stream stays on
 // the old connection, but pings use a new one. Nothing would notice if the old connection died.
-func (s *Stream) watch(ctx context.Context, conn *grpc.ClientConn, greeted <-chan struct{}) {
+func (s *Stream) watch(ctx context.Context, conn *grpc.ClientConn) {
 	state := conn.GetState() // it can lag behind a connection that works
 	for state != connectivity.Ready && conn.WaitForStateChange(ctx, state) {
 		state = conn.GetState()
 	}
 	conn.WaitForStateChange(ctx, connectivity.Ready)
 	select {
-	case <-greeted:
+	case <-s.greeted:
 		s.Shut()
 	case <-ctx.Done():
 	}
@@ -74,7 +73,7 @@ func (s *Stream) Shut() {
 
 // stopIfSpent ends a stream that is shut, if nobody waits for a reply. s.mu is held.
 func (s *Stream) stopIfSpent() {
-	if s.open.Load() || !s.mu.greeted {
+	if s.open.Load() || !s.WasOpen() {
 		return
 	}
 	spent := true

@@ -1,6 +1,7 @@
 package grpcclient
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
@@ -143,10 +145,14 @@ func (c *Client) hearHeaders(e *endpoint, from ...metadata.MD) string {
 // timeout, or when the member falls silent.
 type watch struct {
 	ctx           context.Context
-	cancel, leave func() // each may be nil
+	cancel, leave func()       // each may be nil
+	hedge         *clock.Timer // may be nil
 }
 
 func (w watch) stop() {
+	if w.hedge != nil {
+		w.hedge.Stop()
+	}
 	if w.leave != nil {
 		w.leave()
 	}
@@ -162,6 +168,13 @@ func (x *exchange) watch(ctx context.Context, conn lane, size, others int) watch
 	age := c.clock.Now().Sub(x.Sent)
 	if limit := x.attemptTimeout(ctx, others); limit > 0 {
 		w.ctx, w.cancel = c.clock.WithTimeout(ctx, limit-age)
+		if opts := callctx.OptionsOf(ctx); opts.Hedge != nil && x.Op == retry.Renew && opts.HedgeAfter < limit {
+			w.hedge = new(c.clock.AfterFunc(opts.HedgeAfter-age, func() {
+				if others := c.pool.others(e, laneUrgent); len(others) > 0 {
+					opts.Hedge(others[0])
+				}
+			}))
+		}
 	}
 	if x.leavesSilence() {
 		untilPing := pingInterval - age
@@ -179,6 +192,9 @@ func (x *exchange) conclude(ctx context.Context, refusal *failure.Failure, err e
 	x.took = x.Clock.Now().Sub(x.Sent)
 	if err != nil {
 		return x.failureOf(ctx, err, sent)
+	}
+	if x.doubted != nil {
+		x.doubted.health.report(suspect, x.Clock.Now())
 	}
 	x.at.health.clear(suspect, silent)
 	return refusal
@@ -202,17 +218,21 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 		return f
 	}
 	f, unfit := failureOfStatus(err, sent)
-	timedOut := f.Code == pb.ErrorCode_TIMEOUT
+	timedOut, opts := f.Code == pb.ErrorCode_TIMEOUT, callctx.OptionsOf(ctx)
 	if deadline, _ := ctx.Deadline(); x.client.ranOut(ctx) {
-		unfit = unfit || timedOut && x.Wait == 0 && x.took >= max(min(suspectAfter, deadline.Sub(x.Sent)/2), runqueue.Stretch(0)/2)
+		slow := timedOut && x.Wait == 0 && x.took >= max(min(suspectAfter, deadline.Sub(x.Sent)/2), runqueue.Stretch(0)/2)
+		if slow && opts.Shared { // the read of an overdue call times out in any overload, and a suspect gets no calls on its stream
+			x.doubted, slow = cmp.Or(x.doubted, x.at), false
+		}
+		unfit = unfit || slow
 	} else {
 		x.at.health.clear(suspect, silent)
 	}
 	if unfit {
 		x.at.health.report(suspect, x.Clock.Now())
 	}
-	if hedge := callctx.OptionsOf(ctx).OnTimeout; timedOut && hedge != nil && x.Op == retry.Renew {
-		hedge(x.at)
+	if timedOut && opts.Hedge != nil && x.Op == retry.Renew {
+		opts.Hedge(x.at)
 	}
 	return f
 }

@@ -3,6 +3,7 @@ package grpcclient_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	. "github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -619,6 +621,69 @@ func TestShortWaitsLeaveAHungLeader(t *testing.T) {
 			t.Errorf("the second ended with %v", err)
 		}
 	})
+}
+
+// The allowance is longer than the lease. The leader's answer may be just late, so it must count, too.
+func TestBusyClientKeepsItsLockIfAnyMemberRenewsIt(t *testing.T) {
+	const ttl = 3 * time.Second
+	defer runqueue.SetVirtualDelay(0)
+	holders := map[string]func(*testing.T, Client) (isHeld func() bool){
+		"Hold": func(t *testing.T, c Client) func() bool {
+			held, err := Hold(t.Context(), c, "l", WithTTL(ttl))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return func() bool { return held.Err() == nil }
+		},
+		"AutoRenewer": func(t *testing.T, c Client) func() bool {
+			handle, _ := NewLockHandle(c, "l", "me")
+			renewer, _ := NewAutoRenewer(handle, ttl/3, ttl)
+			if err := handle.Acquire(t.Context(), ttl, false); err != nil {
+				t.Fatal(err)
+			}
+			renewer.Start(t.Context())
+			return handle.IsHeld
+		},
+	}
+	for name, hold := range holders {
+		for _, took := range []struct{ leader, other time.Duration }{{time.Hour, ttl / 5}, {ttl * 2 / 5, time.Hour}} {
+			t.Run(fmt.Sprint(name, took), func(t *testing.T) {
+				runqueue.SetVirtualDelay(300 * time.Millisecond)
+				synctest.Test(t, func(t *testing.T) {
+					f := newFleet(t)
+					f.member(n1, renewsAfter(took.leader)).leader = n1
+					f.member(n2, renewsAfter(took.other)).leader = n1
+					c := f.client(nil, n1, n2)
+					if _, err := c.Acquire(t.Context(), acquireReq()); err != nil { // it learns who leads
+						t.Fatal(err)
+					}
+					isHeld := hold(t, c.Client)
+					if time.Sleep(10 * ttl); !isHeld() {
+						t.Error("the lock is lost")
+					}
+				})
+			})
+		}
+	}
+}
+
+// renewsAfter grants locks for their TTL at once, and takes so long for a renewal.
+func renewsAfter(took time.Duration) script {
+	return func(ctx context.Context, method string, req proto.Message) (proto.Message, error) {
+		switch r := req.(type) {
+		case *pb.AcquireRequest:
+			answer := granted(r, 7)
+			answer.Lock.Remaining = r.GetTtl()
+			return answer, nil
+		case *pb.RenewRequest:
+			select {
+			case <-time.After(took):
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		return yes(ctx, method, req)
+	}
 }
 
 // gRPC's pauses between connects grow. A client without retries must shorten them, too.

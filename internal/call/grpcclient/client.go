@@ -53,8 +53,9 @@ type Client struct {
 	pool       *pool
 	gate       *admission.Gate
 	defaultTTL atomic.Int64
-	local      atomic.Pointer[Local] // nil without SetLocal
-	watching   atomic.Bool           // see offerWatch
+	local      atomic.Pointer[Local]         // nil without SetLocal
+	watching   atomic.Bool                   // see offerWatch
+	greeting   atomic.Pointer[chan struct{}] // nil unless greet is running
 	sweeper    sweeper
 	reads      sharedReads
 	exchanges  sync.Pool // of *exchange, for lock calls

@@ -25,13 +25,13 @@ func (x *exchange) enter(ctx context.Context) (f *failure.Failure) {
 	} else if x.place, f = x.client.gate.Enter(ctx, x.Limit(), x.Closed, failure.ClientClosed); f != nil {
 		return x.Settle(f)
 	}
-	callctx.TellAdmitted(ctx, x.place)
-	if x.place.Waited == 0 {
+	waited := x.awaitFirstStream(ctx) || x.place.Waited > 0
+	if callctx.TellAdmitted(ctx, x.place); !waited {
 		return nil
 	}
 	x.Sent = x.Clock.Now()
 	if x.Wait > 0 && x.wanted > 0 {
-		x.wanted = max(x.wanted-x.place.Waited, retry.MinWait)
+		x.wanted = max(x.wanted-x.Sent.Sub(x.Begun), retry.MinWait)
 	}
 	return nil
 }

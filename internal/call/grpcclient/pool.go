@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -26,6 +27,7 @@ type pool struct {
 	hosts *hosts
 
 	voterReached chan struct{} // wakes the watch of the voters
+	offered      atomic.Bool   // offerStream has opened a stream
 
 	mu struct {
 		sync.Mutex

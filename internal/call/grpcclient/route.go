@@ -21,6 +21,7 @@ type routeState struct {
 	rest    []*endpoint // of the round
 	others  int         // the endpoints besides that of tryFast, which leaves rest empty
 	moveTo  *endpoint   // takes over an attempt that this client has ended; it may be at
+	doubted *endpoint   // becomes suspect if another one answers
 	reasons []reason    // of the round
 	cutOff  bool        // the call's time or context has ended the round
 

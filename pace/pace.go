@@ -4,8 +4,8 @@
 // renewal and readiness probe waits behind all of them, several times over. This package lets new
 // work wait outside Go's run queue instead, and starts it as processors become free:
 //
-//	server.Handler = pace.Handler(mux) // for HTTP
-//	err := pace.Wait(ctx)              // before each piece of work, in a worker or a gRPC interceptor
+//	err := pace.Wait(ctx)              // just before a request or a worker computes
+//	server.Handler = pace.Handler(mux) // instead, if HTTP requests compute right away
 //
 // There is nothing to configure. All callers in a process share one first-in, first-out queue,
 // which has no size limit. Only the start of work is delayed, so any number of requests can wait
@@ -19,7 +19,8 @@
 // # Limits
 //
 // Only computation that directly follows a wait is paced. If a request first waits for I/O or a lock,
-// and then does most of its computation, call Wait again in between.
+// and then does most of its computation, call Wait in between, and do not use Handler for it. Requests
+// that wait twice move in clumps, which leaves processors idle.
 //
 // Goroutines that compute without calling Wait keep the run queue long, whatever this package does.
 // It notices that within a second or two, and then lets all work pass for up to a minute, so that
@@ -39,8 +40,7 @@ import (
 var process = &pacer{yield: runtime.Gosched, isEmpty: isRunQueueEmpty}
 
 // Wait delays new work while the Go scheduler has a backlog, and otherwise returns immediately.
-// It returns ctx.Err() if ctx
-// ends first or has already ended, and otherwise nil.
+// It returns ctx.Err() if ctx ends first or has already ended, and otherwise nil.
 func Wait(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err

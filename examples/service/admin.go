@@ -12,7 +12,6 @@ import (
 )
 
 // adminHandler serves the probes, the metrics and the status page. Keep its port private.
-// It is not paced, so that probes do not wait behind requests.
 func adminHandler(member *embed.Member, password string) http.Handler {
 	mux, registry := http.NewServeMux(), prometheus.NewRegistry()
 	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member), prommetrics.NewJobs(member.Client()))

@@ -14,8 +14,7 @@ import (
 
 type billFunc func(ctx context.Context, customer string, token int64) error
 
-// apiHandler bills a customer under that customer's lock. In a traffic spike, pace keeps new
-// requests from delaying the cluster's heartbeats and the renewals of locks.
+// apiHandler bills a customer under that customer's lock.
 func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /bills/{customer}", func(w http.ResponseWriter, r *http.Request) {
@@ -41,11 +40,12 @@ func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
 			http.Error(w, "billing did not finish", http.StatusServiceUnavailable)
 		}
 	})
-	return pace.Handler(mux)
+	return mux
 }
 
 // writeBill stands for your work. It must stop when ctx ends: the lock may be lost. Send the
 // token with each read and write, and let the database refuse smaller ones (see package fence).
+// In a traffic spike, pace keeps it from delaying the cluster's heartbeats and the renewals of locks.
 func writeBill(ctx context.Context, customer string, token int64) error {
 	if err := pace.Wait(ctx); err != nil { // many requests can get their locks at once
 		return err

@@ -236,8 +236,12 @@ diskless: ## measure with an arbiter and data in memory, beside Redis without pe
 		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile $(ARGS)
 
 .PHONY: busy-host
-busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis (40 minutes; ARGS=flags)
-	$(GO) -C bench run ./busyhost $(ARGS)
+busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis and 30c7e726 (40 minutes; ARGS=flags)
+	$(GO) -C bench run ./busyhost -against 30c7e726 -parallel 4 $(ARGS)
+
+.PHONY: burst
+burst: ## measure 256 clients that connect in an overload, beside 30c7e726 (Linux, 4 minutes; ARGS=flags)
+	$(GO) -C bench run ./burst -against 30c7e726 $(ARGS)
 
 .PHONY: compare-check
 compare-check: ## test the module bench: a short make compare, and the programs of docs/guides/migration.md

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/raftlock/raftlock/bench/internal/twin"
 )
 
 // baseline is the commit whose speed raw calls should keep. This program is also built
@@ -64,24 +66,11 @@ func (t *turn) runAtCommit(ctx context.Context, s system, builds string) error {
 	return t.runInChild(ctx, s, program)
 }
 
-// build compiles this program, with today's dependencies, against raftlock as of a commit.
+// build compiles this program against raftlock as of a commit.
 func build(ctx context.Context, commit, program string) error {
-	archive, source, mod := program+".tar", program+".src", program+".mod"
-	tags := "-tags=released" // it leaves out the files that need package mutex
+	tags := "released" // it leaves out the files that need package mutex
 	if commit == baseline {
 		tags += ",baseline"
 	}
-	for _, args := range [][]string{
-		{"git", "-C", "..", "archive", "--prefix", filepath.Base(source) + "/", "-o", archive, commit},
-		{"tar", "-xf", archive, "-C", filepath.Dir(source)},
-		{"cp", "go.mod", mod},
-		{"cp", "go.sum", program + ".sum"},
-		{"go", "mod", "edit", "-replace", "github.com/raftlock/raftlock=" + source, mod},
-		{"go", "build", tags, "-mod=mod", "-modfile", mod, "-ldflags=-w", "-o", program, "."},
-	} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return fmt.Errorf("run %v: %w\n%s", args, err, out)
-		}
-	}
-	return nil
+	return twin.Build(ctx, commit, ".", tags, program)
 }

@@ -41,6 +41,7 @@ type stats struct {
 	Lost10, Lost30 int // by TTL
 	Failed         int
 	Took           []float64 // seconds, for each call that was served
+	Grants         []grant
 }
 
 // instance is one process of the service.
@@ -66,12 +67,14 @@ func runInstance(ctx context.Context, encoded string) error {
 	if err := in.connect(ctx); err != nil {
 		return err
 	}
+	context.AfterFunc(ctx, in.close)
+	ctx = context.WithoutCancel(ctx)
 	if in.Role != member {
 		go in.hold(ctx, 10*time.Second, &in.stats.Lost10)
 		go in.hold(ctx, 30*time.Second, &in.stats.Lost30)
 	}
 	var compute http.Handler = http.HandlerFunc(in.compute)
-	if in.Shape.Paces != "" {
+	if in.Shape.Handler {
 		compute = pace.Handler(compute)
 	}
 	mux := http.NewServeMux()
@@ -112,6 +115,14 @@ func (in *instance) connect(ctx context.Context) error {
 	return nil
 }
 
+// close ends the process as a service does at a signal.
+func (in *instance) close() {
+	if in.member != nil {
+		_ = in.member.Close() // the parent measures only the others
+	}
+	os.Exit(0)
+}
+
 func (in *instance) count(counter *int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -135,7 +146,12 @@ func (in *instance) lock(http.ResponseWriter, *http.Request) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	begun := time.Now()
-	if err := in.do(ctx, rand.Text(), 30*time.Second, func(context.Context) {}); err != nil {
+	granted := func(context.Context) {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.stats.Grants = append(in.stats.Grants, grant{begun, time.Now()})
+	}
+	if err := in.do(ctx, rand.Text(), 30*time.Second, granted); err != nil {
 		slog.Info("a call has failed", "error", err)
 		in.count(&in.stats.Failed)
 		return
@@ -145,8 +161,10 @@ func (in *instance) lock(http.ResponseWriter, *http.Request) {
 	in.stats.Took = append(in.stats.Took, time.Since(begun).Seconds())
 }
 
-func (in *instance) compute(http.ResponseWriter, *http.Request) {
-	time.Sleep(in.Shape.Query)
+func (in *instance) compute(_ http.ResponseWriter, r *http.Request) {
+	if time.Sleep(in.Shape.Query); in.Shape.Wait && pace.Wait(r.Context()) != nil {
+		return
+	}
 	for i := range in.Shape.Phases {
 		if i > 0 {
 			time.Sleep(2 * time.Millisecond)

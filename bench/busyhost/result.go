@@ -13,10 +13,11 @@ type result struct {
 	served, unhealthy float64 // shares of the calls and of the probes
 	took              float64 // the median seconds of a served call
 	rate              float64 // the service's own requests a second
+	outage            float64 // seconds from the fault to the next grant
 }
 
-const header = "| shape | elections | lost, TTL 10 s | lost, TTL 30 s | calls served, % | failed probes, % | a lock, s | to Redis | requests a second | to unpaced |\n" +
-	"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|"
+const header = "| shape | elections | lost, TTL 10 s | lost, TTL 30 s | calls served, % | failed probes, % | a lock, s | to Redis | requests a second | to unpaced | first grant after the fault, s |\n" +
+	"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|"
 
 // row shows the range of each figure over the rounds, and the ratios of medians.
 func row(s shape, rounds []result, all map[string][]result) string {
@@ -31,14 +32,18 @@ func row(s shape, rounds []result, all map[string][]result) string {
 		return fmt.Sprintf("%.2f", median(figures(rounds, figure))/median(figures(all[to], figure)))
 	}
 	took, rate := func(r result) float64 { return r.took }, func(r result) float64 { return r.rate }
+	outage := ""
+	if s.fault != "" {
+		outage = span("%.1f", func(r result) float64 { return r.outage })
+	}
 	return "| " + strings.Join([]string{
-		s.Name,
+		s.key(s.Name),
 		span("%.0f", func(r result) float64 { return float64(r.elections) }),
 		span("%.0f", func(r result) float64 { return float64(r.lost10) }),
 		span("%.0f", func(r result) float64 { return float64(r.lost30) }),
 		span("%.0f", func(r result) float64 { return 100 * r.served }),
 		span("%.0f", func(r result) float64 { return 100 * r.unhealthy }),
-		span("%.2f", took), ratio("redis", took), span("%.0f", rate), ratio(s.Paces, rate),
+		span("%.2f", took), ratio("redis", took), span("%.0f", rate), ratio(s.key(s.Paces), rate), outage,
 	}, " | ") + " |"
 }
 

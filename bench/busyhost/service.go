@@ -19,10 +19,10 @@ const instances = 3
 
 // service is the processes of one measurement.
 type service struct {
-	dir       string
-	web       *http.Client
-	addrs     []string    // of the instances
-	processes []*exec.Cmd // the instances come first
+	dir, program string
+	web          *http.Client
+	addrs        []string    // of the instances
+	processes    []*exec.Cmd // the instances come first
 }
 
 func (s *service) start(shape shape, o options) (err error) {
@@ -34,7 +34,9 @@ func (s *service) start(shape shape, o options) (err error) {
 	if err != nil {
 		return err
 	}
-	s.addrs = free[:instances]
+	if s.addrs, s.program = free[:instances], os.Args[0]; shape.commit != "" {
+		s.program = o.twin
+	}
 	j := job{Shape: shape, Options: o, Role: shape.Role, Dir: s.dir, Secret: secret.New(), Redis: free[instances], Join: free[instances+1:]}
 	if err := s.startInstances(j); err != nil {
 		return err
@@ -59,7 +61,7 @@ func (s *service) startInstances(j job) error {
 		if err != nil {
 			return err
 		}
-		cmd := exec.Command(os.Args[0])
+		cmd := exec.Command(s.program)
 		cmd.Env = append(os.Environ(), "GOMAXPROCS=2", jobVariable+"="+string(encoded))
 		if j.Options.Logs {
 			cmd.Stderr = os.Stderr

@@ -13,6 +13,8 @@ type spike struct {
 	*service
 	running                     sync.WaitGroup
 	finished, probes, unhealthy atomic.Int64
+	faultAt                     time.Time
+	watched                     time.Duration // after the fault; 0 without one
 }
 
 func measure(ctx context.Context, shape shape, o options) (r result, err error) {
@@ -25,14 +27,15 @@ func measure(ctx context.Context, shape shape, o options) (r result, err error) 
 	if err != nil {
 		return r, err
 	}
-	// If the leader alone is busy, or is killed, only the others count.
-	counts := func(i int) bool { return i != leader || !shape.idleFollowers && !shape.killLeader }
+	counts := func(i int) bool { return shape.counts(i, leader) }
 	lasting, cancel := context.WithTimeout(ctx, o.Length)
 	defer cancel()
 	var begun [instances]error
 	for i := range instances {
-		s.running.Go(func() { _, begun[i] = s.get(i, "/begin") })
-		if i == leader && !shape.idleLeader || i != leader && !shape.idleFollowers {
+		if shape.Workers > 0 || o.Traces != "" {
+			s.running.Go(func() { _, begun[i] = s.get(i, "/begin") })
+		}
+		if shape.isBusy(i, leader) {
 			s.saturate(lasting, i, shape.Requests)
 		}
 		s.every(lasting, 100*time.Millisecond, func() { _, _ = s.get(i, "/lock") }) // the instance counts
@@ -40,8 +43,11 @@ func measure(ctx context.Context, shape shape, o options) (r result, err error) 
 			s.every(lasting, time.Second, func() { s.probe(i) })
 		}
 	}
-	if shape.killLeader && sleep(ctx, o.Length/4) {
-		err = s.processes[leader].Process.Kill()
+	if shape.fault != "" && sleep(lasting, faultAfter) {
+		s.faultAt, s.watched = time.Now(), o.Length-faultAfter
+		err = s.inflict(shape.fault, leader)
+		<-lasting.Done()
+		_ = s.processes[leader].Process.Kill() // that ends the requests to it; it may be dead already
 	}
 	s.running.Wait()
 	r = result{rate: float64(s.finished.Load()) / o.Length.Seconds(), unhealthy: float64(s.unhealthy.Load()) / float64(s.probes.Load())}
@@ -92,6 +98,7 @@ func (s *spike) collect(r *result, firstTerm uint64, counts func(int) bool) erro
 		}
 		took, failed = append(took, seen.Took...), failed+seen.Failed
 		r.lost10, r.lost30 = r.lost10+seen.Lost10, r.lost30+seen.Lost30
+		r.outage = max(r.outage, outage(seen.Grants, s.faultAt, s.watched).Seconds())
 		r.elections = max(r.elections, int(seen.Term)-int(firstTerm))
 	}
 	r.took, r.served = median(took), float64(len(took))/float64(len(took)+failed)

@@ -8,8 +8,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/retry"
@@ -53,6 +55,9 @@ type SharedClient struct {
 func Share(locks client.Client, name string, log *slog.Logger) SharedClient {
 	return SharedClient{locks, diagnostics.Of(locks), name, log}
 }
+
+// Clock is for package clientenv. It spares each hold several searches by reflection.
+func (c SharedClient) Clock() clock.Clock { return clientenv.Clock(c.Client) }
 
 // InstanceName is for package clientenv.
 func (c SharedClient) InstanceName() string { return c.name }

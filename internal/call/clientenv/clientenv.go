@@ -12,6 +12,7 @@ package clientenv
 import (
 	"cmp"
 	"io"
+	"iter"
 	"log/slog"
 	"reflect"
 	"sync"
@@ -24,56 +25,58 @@ import (
 const maxDepth = 16
 
 // Clock returns the clock in which a client tells expiry times. The default is package time.
-func Clock(client any) (own clock.Clock) {
-	search(client, func(c interface{ Clock() clock.Clock }) bool {
-		own = c.Clock()
-		return true
-	})
-	return own
+func Clock(client any) clock.Clock {
+	for layer := range layers(client) {
+		if c, ok := layer.(interface{ Clock() clock.Clock }); ok {
+			return c.Clock()
+		}
+	}
+	return clock.Clock{}
 }
 
 // Instance returns the name of the instance to which a client belongs, or "".
-func Instance(client any) (name string) {
-	search(client, func(c interface{ InstanceName() string }) bool {
-		name = c.InstanceName()
-		return name != ""
-	})
-	return name
+func Instance(client any) string {
+	for layer := range layers(client) {
+		if c, ok := layer.(interface{ InstanceName() string }); ok && c.InstanceName() != "" {
+			return c.InstanceName()
+		}
+	}
+	return ""
 }
 
 // Logger returns the logger of client, or else that of reached, or else one that discards. It names the process in each record.
 // reached is the client of this module that a call through client has reached, or nil.
-func Logger(client, reached any) (logger *slog.Logger) {
-	take := func(c interface{ Logger() *slog.Logger }) bool {
-		logger = c.Logger()
-		return logger != nil
+func Logger(client, reached any) *slog.Logger {
+	for layer := range layers(client, reached) {
+		if c, ok := layer.(interface{ Logger() *slog.Logger }); ok && c.Logger() != nil {
+			return logname.Default(c.Logger(), cmp.Or(Instance(client), Instance(reached)))
+		}
 	}
-	if !search(client, take) && !search(reached, take) {
-		return slog.New(slog.DiscardHandler)
-	}
-	return logname.Default(logger, cmp.Or(Instance(client), Instance(reached)))
+	return slog.New(slog.DiscardHandler)
 }
 
 // CountLostLock tells the first metrics.LossCounter. The arguments are those of Logger.
 func CountLostLock(client, reached any) {
-	count := func(c interface{ CountLostLock() }) bool {
-		c.CountLostLock()
-		return true
-	}
-	if !search(client, count) {
-		search(reached, count)
+	for layer := range layers(client, reached) {
+		if c, ok := layer.(interface{ CountLostLock() }); ok {
+			c.CountLostLock()
+			return
+		}
 	}
 }
 
-// search offers each layer of a client that implements T to accept, until that returns true.
-func search[T any](client any, accept func(T) bool) bool {
-	for depth := 0; client != nil && depth < maxDepth; depth++ {
-		if c, ok := client.(T); ok && accept(c) {
-			return true
+// layers yields each client, followed by those that it embeds. The first one costs no reflection.
+func layers(clients ...any) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for _, client := range clients {
+			for depth := 0; client != nil && depth < maxDepth; depth++ {
+				if !yield(client) {
+					return
+				}
+				client = embeddedClient(reflect.ValueOf(client), maxDepth)
+			}
 		}
-		client = embeddedClient(reflect.ValueOf(client), maxDepth)
 	}
-	return false
 }
 
 // embeddedClient returns the value of the client interface that a struct embeds, or nil. It looks

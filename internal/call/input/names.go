@@ -17,6 +17,9 @@ func WithoutIdentity(owner string) string {
 // Printable drops what a ClientID may not contain and keeps at most limit
 // bytes of the rest, never a part of a character.
 func Printable(s string, limit int) string {
+	if len(s) <= limit && plain(s) {
+		return s
+	}
 	s = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return -1

@@ -127,18 +127,19 @@ func TestLoneCallerOfANewClientDoesNotWaitForTheStream(t *testing.T) {
 	})
 }
 
-func TestBurstOfANewClientIsServedBesideAMemberThatHangs(t *testing.T) {
-	for hung := range 3 {
-		synctest.Test(t, func(t *testing.T) {
-			cluster := testcluster.New(t, 3, testcluster.WithGRPC())
-			c := newLateClient(t, cluster)
-			c.late.Store(int64(time.Millisecond))
-			cluster.Pause(hung)
-			defer cluster.Resume(hung)
-			time.Sleep(3 * time.Second)
-			if served := c.load(t, 30, 0); served < 30 {
-				t.Errorf("beside member %d, %d of 30 calls were served", hung, served)
-			}
-		})
+func TestBurstOfANewClientIsServedBesideAFailedMember(t *testing.T) {
+	for name, fail := range map[string]func(*testcluster.Cluster, int){"hangs": (*testcluster.Cluster).Pause, "is cut off": (*testcluster.Cluster).Isolate} {
+		for member := range 3 {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := testcluster.New(t, 3, testcluster.WithGRPC())
+				fail(cluster, member)
+				time.Sleep(3 * time.Second)
+				c := newLateClient(t, cluster)
+				c.late.Store(int64(time.Millisecond))
+				if served := c.load(t, 30, 0); served < 29 { // the first call does not wait, and may go to that member
+					t.Errorf("member %d %s: %d of 30 calls were served", member, name, served)
+				}
+			})
+		}
 	}
 }

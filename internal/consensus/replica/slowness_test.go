@@ -2,9 +2,11 @@ package replica
 
 import (
 	"encoding/hex"
+	"slices"
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -143,8 +145,11 @@ func TestOneBusyFollowerDoesNotHoldUpAFailover(t *testing.T) {
 	busy.lag = 5 * testDelay / 2 // a vote also waits for the goroutine that writes it
 	l.pass(5 * time.Second)
 	old.stopped = true
+	took := l.until(func() bool { return idle.r.role == raft.StateCandidate })
+	l.late = slices.DeleteFunc(l.late, func(m lateMessage) bool { return m.GetType() != raftpb.MsgVote }) // all pre-votes came in one clump
+
 	const roundTrips = 2 // for the pre-vote and the vote
-	requireBetween(t, "the election", l.until(idle.r.leads), 0, 2*testDelay+roundTrips*2*busy.lag+5*testElection)
+	requireBetween(t, "the election", took+l.until(idle.r.leads), 0, 2*testDelay+roundTrips*2*busy.lag+5*testElection)
 }
 
 // The other follower is cut off from the leader, and asks for votes all the time.

@@ -23,18 +23,19 @@ func NewJobs(c client.RaftLockClient) prometheus.Collector {
 		paused:   desc("raftlock_job_paused_seconds", "How long a scheduled job has been paused; absent without a pause."),
 		gaveUp:   desc("raftlock_job_gave_up_timestamp_seconds", "The last due time that a scheduled job has given up; absent after a success."),
 		ahead:    desc("raftlock_job_record_ahead_seconds", "How far the record of a scheduled job is in the future; absent up to a minute."),
+		skipped:  desc("raftlock_job_skipped_total", "Due times of a scheduled job that were never started."),
 	}
 }
 
 type jobCollector struct {
 	client client.RaftLockClient
 
-	overdue, success, duration, failures, paused, gaveUp, ahead *prometheus.Desc
+	overdue, success, duration, failures, paused, gaveUp, ahead, skipped *prometheus.Desc
 }
 
 // Describe implements prometheus.Collector.
 func (c *jobCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{c.overdue, c.success, c.duration, c.failures, c.paused, c.gaveUp, c.ahead} {
+	for _, desc := range []*prometheus.Desc{c.overdue, c.success, c.duration, c.failures, c.paused, c.gaveUp, c.ahead, c.skipped} {
 		out <- desc
 	}
 }
@@ -60,6 +61,7 @@ func (c *jobCollector) Collect(out chan<- prometheus.Metric) {
 		gauge(c.paused, job.PausedFor, job.Paused)
 		gauge(c.gaveUp, float64(job.GaveUp.Unix()), !job.GaveUp.IsZero())
 		gauge(c.ahead, job.Ahead, job.Ahead > 0)
+		out <- prometheus.MustNewConstMetric(c.skipped, prometheus.CounterValue, float64(job.Skipped), job.Name)
 	}
 }
 

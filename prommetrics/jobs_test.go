@@ -58,7 +58,7 @@ func jobGauges(t *testing.T, jobs prometheus.Collector) map[string]float64 {
 		t.Fatal(err)
 	}
 	for _, f := range families {
-		gauges[strings.TrimPrefix(f.GetName(), "raftlock_job_")] = f.GetMetric()[0].GetGauge().GetValue()
+		gauges[strings.TrimPrefix(f.GetName(), "raftlock_job_")] = f.GetMetric()[0].GetGauge().GetValue() + f.GetMetric()[0].GetCounter().GetValue()
 	}
 	return gauges
 }
@@ -80,7 +80,7 @@ func TestJobShowsItsLastSuccessAndItsFailures(t *testing.T) {
 		time.Sleep(time.Hour)
 		want := map[string]float64{
 			"overdue_seconds": 0, "consecutive_failures": 4, "paused_seconds": 3600, "gave_up_timestamp_seconds": float64(begun.Unix() + 3*3600),
-			"last_success_timestamp_seconds": float64(begun.Unix() + 3607), "last_success_duration_seconds": 7,
+			"last_success_timestamp_seconds": float64(begun.Unix() + 3607), "last_success_duration_seconds": 7, "skipped_total": 0,
 		}
 		if got := jobGauges(t, prommetrics.NewJobs(locks)); !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)

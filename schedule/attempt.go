@@ -34,7 +34,10 @@ func (j *job) queue(ctx context.Context) error {
 	detach := context.AfterFunc(ctx, end)
 	defer detach()
 	var failure error
+	stopUpkeep := j.upkeepInQueue(waiting)
+	defer stopUpkeep()
 	err := client.Lead(waiting, j.client, j.name, func(held context.Context, token int64) error {
+		stopUpkeep()
 		t := turn{drained, held, token, func() bool { return ctx.Err() == nil && detach() }}
 		if failure = j.runIfDue(t); failure != nil && held.Err() != nil {
 			failure = context.Cause(held)
@@ -67,7 +70,8 @@ func (j *job) runIfDue(t turn) error {
 	if err != nil || j.skew.wait(j.clock.Now()) > 0 {
 		return err
 	}
-	r, now := j.planner.adopt(j.store.known.Record()), j.now()
+	now := j.now()
+	r := j.planner.adopt(j.store.known.Record())
 	if j.store.known.IsRequested() {
 		return j.runManually(t, r, instance)
 	}
@@ -223,6 +227,8 @@ func (j *job) call(held context.Context, due time.Time, token int64, results cha
 func (j *job) await(held context.Context, results <-chan error) error {
 	renewal := j.clock.NewTicker(j.store.renewEvery())
 	defer renewal.Stop()
+	upkeep := j.clock.NewTicker(upkeepEvery)
+	defer upkeep.Stop()
 	for {
 		select {
 		case result := <-results:
@@ -232,6 +238,8 @@ func (j *job) await(held context.Context, results <-chan error) error {
 				return <-results
 			}
 			return context.Cause(held)
+		case <-upkeep.C:
+			j.upkeep(held, true)
 		case <-renewal.C:
 			if _, err := j.store.load(held); err != nil && held.Err() == nil {
 				j.report(time.Time{}, err)
@@ -242,14 +250,12 @@ func (j *job) await(held context.Context, results <-chan error) error {
 
 func (j *job) save(ctx context.Context, r jobrecord.Record) error {
 	lock := jobrecord.NewLock(j.name)
-	return j.persist(ctx, func() error { return j.store.save(ctx, lock, r) })
+	return j.retry(ctx, func(ctx context.Context) error { return j.write(ctx, j.group.runs, lock, r) })
 }
 
 func (j *job) saveControl(ctx context.Context, c jobrecord.Control) error {
 	lock := jobrecord.NewControlLock(j.name, c.Kind)
-	return j.persist(ctx, func() error { return j.store.saveControl(ctx, lock, c) })
-}
-
-func (j *job) persist(ctx context.Context, write func() error) error {
-	return j.retry(ctx, func(ctx context.Context) error { return j.group.runs.do(ctx, write) })
+	return j.retry(ctx, func(ctx context.Context) error {
+		return j.group.runs.do(ctx, func() error { return j.store.saveControl(ctx, lock, c) })
+	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/inflight"
+	"github.com/raftlock/raftlock/internal/base/loglimit"
 )
 
 // The jobs of one client have at most so many calls under way. Without a bound, thousands of jobs
@@ -30,6 +31,7 @@ var groups inflight.Keyed[any, *group]
 type group struct {
 	client               client.RaftLockClient
 	looks, runs, watches slots
+	warnings             loglimit.Limiter // after an outage, all jobs have skipped something
 
 	mu      sync.Mutex
 	jobs    map[string][]chan<- struct{} // by name

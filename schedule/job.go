@@ -26,6 +26,7 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 //
 //   - A new job does not run before its first due time.
 //   - After downtime or a long run, the most recent missed due time runs once; see [WithCatchUp].
+//     The others are counted as skipped; see [OnWarning].
 //   - If an instance crashes, shuts down or loses the lock during a run, another instance repeats
 //     that run. [WithDrain] lets a run finish during a shutdown.
 //   - If fn hangs, this instance does not run the job again until fn returns.
@@ -69,7 +70,7 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 	return fmt.Errorf("job %q: %w", name, err)
 }
 
-// job is one call of Run. Only that call's goroutine changes it.
+// job is one call of Run. Only that call's goroutine changes it, except in upkeepInQueue.
 type job struct {
 	options
 	client  client.RaftLockClient
@@ -81,6 +82,7 @@ type job struct {
 	store   store
 	standby standby
 	skew    skew
+	notices notices
 	group   *group
 	wake    chan struct{} // has a value if a control may have changed
 
@@ -161,16 +163,15 @@ func (j *job) logWarnings(ctx context.Context) {
 
 // awaitDue is the step of an idle job.
 func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
-	r, now := j.planner.adopt(stored), j.now()
-	if _, r.Next = j.planner.plan(r, now); !r.Next.Equal(stored.Next) {
-		r.Claim = ""
-	}
+	now := j.now()
+	r := j.planner.advance(j.planner.adopt(stored), now)
 	var wake time.Time
 	if r.Claim, wake = j.standby.plan(r, j.planner.times, now, j.skew.lag == 0); !wake.After(now) {
 		return j.queue(ctx)
 	}
 	// Show a claim, a new expression, or that a time was skipped.
-	news := r.Claim != stored.Claim || r.Schedule != stored.Schedule || !stored.Next.After(now)
+	news := r.Claim != stored.Claim || r.Schedule != stored.Schedule ||
+		!stored.Next.After(now) || r.Skips.Count != stored.Skips.Count || r.State != stored.State
 	_, measure := j.skew.nextMeasurement(r, j.clock.Date())
 	if r.Next.After(now) && (news || measure) {
 		if err := j.rewrite(ctx, j.group.looks, r); err != nil {
@@ -181,6 +182,9 @@ func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
 	recheck := min(max(now.Sub(j.otherSeen), time.Minute), j.store.renewEvery())
 	if after, needed := j.skew.nextMeasurement(r, j.clock.Date()); needed {
 		recheck = min(recheck, after)
+	}
+	if !j.planner.uncounted(r).After(now) {
+		recheck = min(recheck, lateStart)
 	}
 	return j.sleepUntil(ctx, now, now.Add(min(wake.Sub(now), recheck)))
 }
@@ -220,13 +224,29 @@ func (j *job) reportIfAhead(r jobrecord.Record) {
 // a later run is greater. The new grant tells the leader's time.
 func (j *job) rewrite(ctx context.Context, calls slots, r jobrecord.Record) error {
 	sent := j.clock.Date()
-	if err := calls.do(ctx, func() error { return j.store.save(ctx, jobrecord.NewLock(j.name), r) }); err != nil {
+	if err := j.write(ctx, calls, jobrecord.NewLock(j.name), r); err != nil {
 		return err
 	}
 	if warning := j.skew.measure(sent, j.store.known.Record().Written, j.clock.Now()); warning != nil {
 		j.report(time.Time{}, warning)
 	}
 	j.reportIfAhead(j.store.known.Record())
+	return nil
+}
+
+// write saves a record. It keeps the skips that upkeep has counted since r was read.
+func (j *job) write(ctx context.Context, calls slots, lock string, r jobrecord.Record) error {
+	var before jobrecord.Skips
+	if len(j.store.known.Records) > 0 {
+		before = j.store.known.Record().Skips
+	}
+	if before.Count > r.Skips.Count {
+		r.Skips = before
+	}
+	if err := calls.do(ctx, func() error { return j.store.save(ctx, lock, r) }); err != nil {
+		return err
+	}
+	j.noticeWrite(before, r)
 	return nil
 }
 

@@ -10,10 +10,11 @@ import (
 type Option func(*options)
 
 type options struct {
-	location *time.Location
-	catchUp  CatchUp
-	onError  func(due time.Time, err error)
-	hold     []client.HoldOption
+	location  *time.Location
+	catchUp   CatchUp
+	onError   func(due time.Time, err error)
+	onWarning func(warning string)
+	hold      []client.HoldOption
 
 	hasLocation bool // WithLocation was given
 	drain       time.Duration
@@ -77,6 +78,13 @@ func WithLocation(location *time.Location) Option {
 // By default, errors are logged as warnings if the client has a logger, with the stack for a panic.
 func OnError(report func(due time.Time, err error)) Option {
 	return func(o *options) { o.onError = report }
+}
+
+// OnWarning sets a function that [Run] calls if the job has skipped due times.
+// Run reports that at most once an hour, and waits for report to return.
+// By default, the warnings are logged if the client has a logger, even with [OnError].
+func OnWarning(report func(warning string)) Option {
+	return func(o *options) { o.onWarning = report }
 }
 
 // WithLock sets the options of the lock that each run holds. They are those of client.Lead.

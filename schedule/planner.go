@@ -69,10 +69,14 @@ func (p planner) clamp(r jobrecord.Record) jobrecord.Record {
 // adopt returns the record with this instance's expression. A new expression has missed
 // nothing before its deployment, unless the old one has.
 func (p planner) adopt(r jobrecord.Record) jobrecord.Record {
-	if r.Schedule != p.times.text && r.Next.After(p.upSince) {
-		r.Changed = later(r.Changed, p.upSince)
+	if r.Schedule != p.times.text {
+		if r.Next.After(p.upSince) {
+			r.Changed = later(r.Changed, p.upSince)
+		} else {
+			r.Skips.Until = later(r.Skips.Until, r.Next.Add(-time.Second))
+		}
+		r.Schedule = p.times.text
 	}
-	r.Schedule = p.times.text
 	return r
 }
 
@@ -84,6 +88,7 @@ func (p planner) first(since time.Time) jobrecord.Record {
 // start returns the record of a run that begins.
 func (p planner) start(r jobrecord.Record, a jobrecord.Attempt) jobrecord.Record {
 	due := a.Due
+	r = p.skipUntil(r, due.Add(-1))
 	r.Claim, r.History = "", r.History.Begin(a)
 	if !due.Equal(r.Due) {
 		r.Failures, r.Interruptions = 0, 0

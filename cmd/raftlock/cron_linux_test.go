@@ -128,3 +128,14 @@ func TestCronUnderAPolicy(t *testing.T) {
 		t.Errorf("old records stay:\n%s", out)
 	}
 }
+
+func TestCronWarnsOfSkippedDueTimes(t *testing.T) {
+	t.Parallel()
+	f, file := newFleet(t, 1, nil), filepath.Join(t.TempDir(), "runs")
+	p := f.cron(file, "sleep 2.1")
+	awaitRuns(t, file, 2)
+	send(t, p.Process.Pid, unix.SIGTERM)
+	if p.end(); !strings.Contains(p.err.String(), "the job report: skipped due times") {
+		t.Errorf("cron says:\n%s", p.err.String())
+	}
+}

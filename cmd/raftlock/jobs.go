@@ -22,6 +22,7 @@ this machine's time zone. PATTERN works as in raftlock ls.
 
 A job is overdue if a due time has passed and no run has succeeded since. It is not overdue
 while it is paused, or while its first attempt is running and the next run is not yet due.
+SKIPPED counts the due times that were never started, whatever the reason.
 Use raftlock job to manage a single job or to see its history.`,
 		Example: `  raftlock jobs
   raftlock jobs 'report-*' --json`,
@@ -62,7 +63,7 @@ func (l *jobListing) run(cmd *cobra.Command, args []string) (err error) {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), "no jobs")
 		return err
 	}
-	rows := [][]string{{"JOB", "SCHEDULE", "RUNNING ON", "NEXT", "OVERDUE", "LAST SUCCESS", "LAST ERROR"}}
+	rows := [][]string{{"JOB", "SCHEDULE", "RUNNING ON", "NEXT", "OVERDUE", "SKIPPED", "LAST SUCCESS", "LAST ERROR"}}
 	for _, job := range jobs {
 		rows = append(rows, jobRow(job))
 	}
@@ -89,7 +90,11 @@ func jobRow(job jobrecord.Status) []string {
 	if !job.GaveUp.IsZero() {
 		failure += " (gave up " + zonedTime(job.GaveUp) + ")"
 	}
-	return []string{job.Name, job.Schedule, view.OrDash(job.RunningOn), next, overdue, zonedTime(job.LastSuccess), failure}
+	skipped := "-"
+	if job.Skipped > 0 {
+		skipped = fmt.Sprintf("%d (last %s)", job.Skipped, zonedTime(job.LastSkipped))
+	}
+	return []string{job.Name, job.Schedule, view.OrDash(job.RunningOn), next, overdue, skipped, zonedTime(job.LastSuccess), failure}
 }
 
 // zonedTime names this machine's zone, because a job's schedule may have another.

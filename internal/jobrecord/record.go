@@ -70,6 +70,10 @@ type Record struct {
 	// TookMillis is the duration of the last success.
 	TookMillis int64
 	History    History
+
+	// Releases up to 30c7e726 drop the fields below, too.
+
+	Skips Skips
 }
 
 // ClockTolerance is by how much clocks may differ before that is a fault.
@@ -126,6 +130,9 @@ func (r Record) Metadata() map[string]string {
 	if r.Claim != "" {
 		m["claim"] = r.Claim
 	}
+	if r.Skips != (Skips{}) {
+		m["skips"] = r.Skips.encode()
+	}
 	r.History.addTo(m)
 	return m
 }
@@ -134,6 +141,7 @@ func (r Record) Metadata() map[string]string {
 func Parse(lock *client.LockInfo) (r Record, err error) {
 	m := lock.Metadata
 	r = Record{Grant: grantOf(lock), State: State(m["state"]), Schedule: m["schedule"], Error: m["error"], Claim: m["claim"], History: historyIn(m)}
+	r.Skips = decodeSkips(m["skips"])
 	if r.State != Started && r.State != Failed && r.State != Done {
 		return Record{}, badKey(lock, "state")
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
@@ -84,5 +85,37 @@ func TestOrderOfRecords(t *testing.T) {
 				t.Errorf("records %d and %d compare as %d", i, j, got)
 			}
 		}
+	}
+}
+
+func TestStoredSkipsAreReadWhole(t *testing.T) {
+	m := maps.Clone(stored)
+	maps.Copy(m, map[string]string{"skips": "45 60 119"})
+	r, err := Parse(&client.LockInfo{Metadata: m})
+	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
+	if err != nil || !maps.Equal(r.Metadata(), m) || r.Skips != (Skips{45, at(60), at(119)}) {
+		t.Errorf("record %+v, error %v", r, err)
+	}
+	for _, bad := range []string{"x,y", "1", "-1 0 0", "1 999999999999999 0"} {
+		m["skips"] = bad
+		if r, err := Parse(&client.LockInfo{Metadata: m}); err != nil || r.Skips != (Skips{}) {
+			t.Errorf("%q is read as %+v, error %v", bad, r, err)
+		}
+	}
+}
+
+func TestFullRecordFitsIntoMetadata(t *testing.T) {
+	r := Record{Claim: "c", Skips: Skips{Count: 1}}
+	for _, f := range r.times() {
+		*f.value = time.Unix(1, 0)
+	}
+	for _, f := range r.counts() {
+		*f.value = 1
+	}
+	for range historyLength {
+		r.History = r.History.Begin(Attempt{})
+	}
+	if m := r.Metadata(); len(m) > input.MaxEntries {
+		t.Errorf("%d keys: %v", len(m), m)
 	}
 }

@@ -35,6 +35,9 @@ type Status struct {
 	PausedFor float64 `json:"paused_seconds,omitempty"`
 	// Ahead is how far the record is in the future.
 	Ahead float64 `json:"ahead_seconds,omitempty"`
+	// Skipped counts the due times that were never started.
+	Skipped     int64     `json:"skipped,omitempty"`
+	LastSkipped time.Time `json:"last_skipped,omitzero"`
 	// History is set by WithHistory.
 	History []Attempt `json:"history,omitempty"`
 
@@ -119,6 +122,7 @@ func (j *Job) status(name, holder string, now time.Time) Status {
 		Name: name, Schedule: r.Schedule, LastSuccess: r.SucceededAt, LastFailure: r.FailedAt, LastError: r.Error, RunningOn: holder,
 		LastDuration: float64(r.TookMillis) / 1000, FailuresInARow: r.Streak, GaveUp: r.GaveUp,
 		Paused: j.IsPaused(), Requested: j.IsRequested(), Ahead: r.Ahead(now).Truncate(time.Second).Seconds(), job: j,
+		Skipped: r.Skips.Count, LastSkipped: r.Skips.Last,
 	}
 	if j.Control(Manual).Serial != 0 {
 		s.countManualRuns()

@@ -123,7 +123,8 @@ function fillAttempt(mark, attempt) {
  * @param {HTMLElement} row
  * @param {{name: string, schedule: string, running_on?: string, next?: string, overdue_seconds: number,
  *   last_success?: string, last_failure?: string, last_error?: string, paused?: boolean,
- *   run_requested?: boolean, gave_up?: string, ahead_seconds?: number, history?: object[]}} job
+ *   run_requested?: boolean, gave_up?: string, ahead_seconds?: number, history?: object[],
+ *   skipped?: number, last_skipped?: string}} job
  */
 function fillJob(row, job) {
   put($(".name", row), job.name);
@@ -139,6 +140,7 @@ function fillJob(row, job) {
   put($(".overdue", row), notes.filter(Boolean).join("; "));
   list($(".history", row), "#attempt", [...(job.history ?? [])].reverse(), byPlace, fillAttempt);
   put($(".success", row), when(job.last_success));
+  put($(".skipped", row), job.skipped ? `${number(job.skipped)} skipped, last ${when(job.last_skipped)}` : "");
   put($(".error", row), job.last_error ?? "–");
   put($(".failure", row), job.last_failure ? when(job.last_failure) : "");
 }

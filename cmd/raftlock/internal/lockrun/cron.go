@@ -77,7 +77,8 @@ func (c *Cron) runSchedule(s *invocation, opts ...schedule.Option) error {
 	ctx, stop := signal.NotifyContext(s.cmd.Context(), exit.Heeded(endings()...)...)
 	defer stop()
 	s.witness.reserve = c.grace + c.guard()
-	opts = append(opts, schedule.WithLock(c.options()...), schedule.OnError(c.report))
+	opts = append(opts, schedule.WithLock(c.options()...), schedule.OnError(c.report),
+		schedule.OnWarning(func(warning string) { c.warn("the job %s: %s", c.name, warning) }))
 	if c.maxHold > 0 {
 		opts = append(opts, schedule.WithLock(client.WithMaxHold(c.maxHold)))
 	}

@@ -30,7 +30,8 @@ const MaxItems = 10_000
 // instance, unless most instances are failing too.
 //
 // Duplicate items are ignored. While instances have different lists, each item runs on an instance
-// that lists it. After a change through [WithItems], reaching that state can take 15 s.
+// that lists it. After a change through [WithItems], reaching that state can take 15 s. Names are
+// cluster-wide, so another list that lasts for an hour is logged as a warning.
 //
 // Spread returns after all calls of work have returned. It returns ctx.Err(), or one of the
 // permanent errors listed at [client.Lead]. An invalid name or option, or more than [MaxItems]

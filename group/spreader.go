@@ -38,6 +38,7 @@ type spreader struct {
 	view     view
 	previous lastOwners
 	change   listChange
+	conflict listConflict
 	claims   map[string]claim
 	runs     map[string]*run
 	health   health
@@ -241,6 +242,10 @@ func (s *spreader) review() {
 	forgot := s.previous.expire(now)
 	if s.change.expire(now) || forgot || troubled {
 		s.plan()
+	}
+	if other, warn := s.conflict.update(s.view, s.listed.List, now); warn {
+		s.logs.Logger().Warn("two groups seem to share one name: their lists of items have differed for an hour",
+			"group", s.group, "items", s.listed.Items, "other_instance", other.ID, "other_items", other.Items)
 	}
 	if line := s.log.flush(waits, now); line != nil {
 		s.logs.Logger().Info("a group has rebalanced its items", append([]any{"group", s.group, "id", s.self.ID}, line...)...)

@@ -71,7 +71,7 @@ func (j *job) runIfDue(t turn) error {
 		return err
 	}
 	now := j.now()
-	r := j.planner.adopt(j.store.known.Record())
+	r := j.planner.adopt(j.store.known.Record(), now)
 	if j.store.known.IsRequested() {
 		return j.runManually(t, r, instance)
 	}
@@ -174,7 +174,7 @@ func (j *job) lockInfo(held context.Context) client.LockInfo {
 func (j *job) recordInterruptions(held context.Context, r jobrecord.Record) error {
 	interrupted := outcome{err: errInterrupted}
 	if r.IsRunning() {
-		r = j.planner.finish(j.planner.adopt(r), interrupted, j.now())
+		r = j.planner.finish(j.planner.adopt(r, j.now()), interrupted, j.now())
 		if err := j.save(held, r); err != nil {
 			return err
 		}

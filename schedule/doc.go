@@ -1,7 +1,7 @@
 // Package schedule runs a job at the times of a cron expression, on one of several instances.
 // Every instance makes the same call:
 //
-//	err := schedule.Run(ctx, locks, "report", "0 2 * * *",
+//	err := schedule.Run(ctx, locks, "shop/report", "0 2 * * *",
 //		func(ctx context.Context, due time.Time, token int64) error { … })
 //
 // It works with any client: [github.com/raftlock/raftlock/embed.Member.Client], one from

@@ -24,7 +24,7 @@ func TestProgramOfTheJobsPage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 48*time.Hour)
 		defer cancel()
 
-		err := schedule.Run(ctx, locks, "report", "0 2 * * *",
+		err := schedule.Run(ctx, locks, "shop/report", "0 2 * * *",
 			func(ctx context.Context, due time.Time, token int64) error {
 				return writeReport(ctx, due, token)
 			},

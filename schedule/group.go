@@ -100,6 +100,13 @@ func (g *group) remove(name string, wake chan<- struct{}) (stop func()) {
 	return stop
 }
 
+// count returns how many calls of Run have this name.
+func (g *group) count(name string) int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.jobs[name])
+}
+
 // wake wakes the jobs of a name, or all jobs for "*".
 func (g *group) wake(name string) {
 	g.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -35,6 +36,8 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 //   - [Trigger], [Pause] and [Resume] control the job from any process. All jobs of a client share
 //     one watch for these requests.
 //
+// Names are cluster-wide, so begin them with your service's name, as in "shop/report".
+//
 // Each run holds the lock with the given name. The job record is stored in locks whose names begin
 // with name+":job". It expires after about 30 days without any instance, and the job then counts as
 // new.
@@ -60,7 +63,9 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 	j.store = store{client: c, job: name, ttl: recordTTL}
 	var leave func()
 	j.group, leave = joinGroup(ctx, c, name, j.wake)
+	leave = sync.OnceFunc(leave)
 	defer leave()
+	defer context.AfterFunc(ctx, leave)() // a call that only drains is no double of its successor
 	for err == nil {
 		err = j.retry(ctx, j.step)
 	}
@@ -132,6 +137,7 @@ func (j *job) step(ctx context.Context) error {
 	}
 	stored, err := j.load(ctx, j.group.looks)
 	j.logWarnings(ctx)
+	j.noticeDouble()
 	switch {
 	case errors.Is(err, errNoRecord):
 		return j.queue(ctx)
@@ -164,13 +170,13 @@ func (j *job) logWarnings(ctx context.Context) {
 // awaitDue is the step of an idle job.
 func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
 	now := j.now()
-	r := j.planner.advance(j.planner.adopt(stored), now)
+	r := j.planner.advance(j.planner.adopt(stored, now), now)
 	var wake time.Time
 	if r.Claim, wake = j.standby.plan(r, j.planner.times, now, j.skew.lag == 0); !wake.After(now) {
 		return j.queue(ctx)
 	}
-	// Show a claim, a new expression, or that a time was skipped.
-	news := r.Claim != stored.Claim || r.Schedule != stored.Schedule ||
+	// Show a claim, a new expression, a double, or that a time was skipped.
+	news := r.Claim != stored.Claim || r.Schedule != stored.Schedule || r.Doubled != stored.Doubled ||
 		!stored.Next.After(now) || r.Skips.Count != stored.Skips.Count || r.State != stored.State
 	_, measure := j.skew.nextMeasurement(r, j.clock.Date())
 	if r.Next.After(now) && (news || measure) {
@@ -185,6 +191,9 @@ func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
 	}
 	if !j.planner.uncounted(r).After(now) {
 		recheck = min(recheck, lateStart)
+	}
+	if !j.notices.doubled.IsZero() && !j.planner.doubled {
+		recheck = min(recheck, longestOverlap)
 	}
 	return j.sleepUntil(ctx, now, now.Add(min(wake.Sub(now), recheck)))
 }
@@ -246,6 +255,7 @@ func (j *job) write(ctx context.Context, calls slots, lock string, r jobrecord.R
 	if err := calls.do(ctx, func() error { return j.store.save(ctx, lock, r) }); err != nil {
 		return err
 	}
+	j.planner.rival = r.Rival
 	j.noticeWrite(before, r)
 	return nil
 }

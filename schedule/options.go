@@ -80,8 +80,8 @@ func OnError(report func(due time.Time, err error)) Option {
 	return func(o *options) { o.onError = report }
 }
 
-// OnWarning sets a function that [Run] calls if the job has skipped due times.
-// Run reports that at most once an hour, and waits for report to return.
+// OnWarning sets a function that [Run] calls if the job has skipped due times, or if two jobs seem
+// to share its name. Run reports each of these at most once an hour, and waits for report to return.
 // By default, the warnings are logged if the client has a logger, even with [OnError].
 func OnWarning(report func(warning string)) Option {
 	return func(o *options) { o.onWarning = report }

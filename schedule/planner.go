@@ -19,8 +19,10 @@ const (
 type planner struct {
 	times   *expression
 	catchUp CatchUp
-	upSince time.Time // when this instance called Run
-	resumed time.Time // when the last pause ended
+	upSince time.Time       // when this instance called Run
+	resumed time.Time       // when the last pause ended
+	doubled bool            // this client runs the name twice
+	rival   jobrecord.Rival // as this instance last wrote it, because older releases drop it
 	// maxAttempts is 0 if there is no limit.
 	maxAttempts int64
 	// seen is when this instance first read the record of that revision.
@@ -68,15 +70,19 @@ func (p planner) clamp(r jobrecord.Record) jobrecord.Record {
 
 // adopt returns the record with this instance's expression. A new expression has missed
 // nothing before its deployment, unless the old one has.
-func (p planner) adopt(r jobrecord.Record) jobrecord.Record {
+func (p planner) adopt(r jobrecord.Record, now time.Time) jobrecord.Record {
 	if r.Schedule != p.times.text {
+		if r.Rival.Replaced.IsZero() {
+			r.Rival = p.rival
+		}
 		if r.Next.After(p.upSince) {
 			r.Changed = later(r.Changed, p.upSince)
 		} else {
 			r.Skips.Until = later(r.Skips.Until, r.Next.Add(-time.Second))
 		}
-		r.Schedule = p.times.text
+		r = r.Replace(p.times.text, now)
 	}
+	r.Doubled = p.doubled || r.Doubled && r.Written.After(p.upSince) // a later deployment may have fixed it
 	return r
 }
 
@@ -89,7 +95,7 @@ func (p planner) first(since time.Time) jobrecord.Record {
 func (p planner) start(r jobrecord.Record, a jobrecord.Attempt) jobrecord.Record {
 	due := a.Due
 	r = p.skipUntil(r, due.Add(-1))
-	r.Claim, r.History = "", r.History.Begin(a)
+	r.Claim, r.History, r.Doubled = "", r.History.Begin(a), p.doubled
 	if !due.Equal(r.Due) {
 		r.Failures, r.Interruptions = 0, 0
 	} else if r.State == jobrecord.Started {

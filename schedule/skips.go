@@ -60,7 +60,7 @@ func (j *job) upkeep(ctx context.Context, holdsLock bool) {
 			return r, false
 		}
 		stored, now := j.store.known.Record(), j.now()
-		r = j.planner.advance(j.planner.adopt(stored), now)
+		r = j.planner.advance(j.planner.adopt(stored, now), now)
 		return r, r.Skips.Count != stored.Skips.Count || r.Next.After(stored.Next) && !stored.Next.After(now)
 	}
 	if _, changed := advanced(); !changed {

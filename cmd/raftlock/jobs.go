@@ -90,11 +90,17 @@ func jobRow(job jobrecord.Status) []string {
 	if !job.GaveUp.IsZero() {
 		failure += " (gave up " + zonedTime(job.GaveUp) + ")"
 	}
-	skipped := "-"
+	schedule, skipped := job.Schedule, "-"
+	if job.OtherSchedule != "" {
+		schedule += " (two jobs? it alternates with " + job.OtherSchedule + ")"
+	}
+	if job.Doubled {
+		schedule += " (one client runs it twice)"
+	}
 	if job.Skipped > 0 {
 		skipped = fmt.Sprintf("%d (last %s)", job.Skipped, zonedTime(job.LastSkipped))
 	}
-	return []string{job.Name, job.Schedule, view.OrDash(job.RunningOn), next, overdue, skipped, zonedTime(job.LastSuccess), failure}
+	return []string{job.Name, schedule, view.OrDash(job.RunningOn), next, overdue, skipped, zonedTime(job.LastSuccess), failure}
 }
 
 // zonedTime names this machine's zone, because a job's schedule may have another.

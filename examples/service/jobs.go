@@ -15,8 +15,8 @@ type job struct {
 }
 
 var jobs = []job{
-	{"reminders", "CRON_TZ=Europe/Berlin 0 9 * * MON-FRI", sendReminders},
-	{"statements", "CRON_TZ=Europe/Berlin 0 18 L * *", writeStatements}, // on the last day of a month
+	{"billing/reminders", "CRON_TZ=Europe/Berlin 0 9 * * MON-FRI", sendReminders},
+	{"billing/statements", "CRON_TZ=Europe/Berlin 0 18 L * *", writeStatements}, // on the last day of a month
 }
 
 // run is called on every instance. It returns when ctx has ended, and the current run has finished.

@@ -74,6 +74,9 @@ type Record struct {
 	// Releases up to 30c7e726 drop the fields below, too.
 
 	Skips Skips
+	Rival Rival
+	// Doubled says that one client runs this name twice. A new instance or run sets it anew.
+	Doubled bool
 }
 
 // ClockTolerance is by how much clocks may differ before that is a fault.
@@ -133,6 +136,12 @@ func (r Record) Metadata() map[string]string {
 	if r.Skips != (Skips{}) {
 		m["skips"] = r.Skips.encode()
 	}
+	if r.Rival != (Rival{}) {
+		m["rival"] = r.Rival.encode()
+	}
+	if r.Doubled {
+		m["doubled"] = "true"
+	}
 	r.History.addTo(m)
 	return m
 }
@@ -141,7 +150,7 @@ func (r Record) Metadata() map[string]string {
 func Parse(lock *client.LockInfo) (r Record, err error) {
 	m := lock.Metadata
 	r = Record{Grant: grantOf(lock), State: State(m["state"]), Schedule: m["schedule"], Error: m["error"], Claim: m["claim"], History: historyIn(m)}
-	r.Skips = decodeSkips(m["skips"])
+	r.Skips, r.Rival, r.Doubled = decodeSkips(m["skips"]), decodeRival(m["rival"]), m["doubled"] == "true"
 	if r.State != Started && r.State != Failed && r.State != Done {
 		return Record{}, badKey(lock, "state")
 	}

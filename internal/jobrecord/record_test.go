@@ -88,24 +88,25 @@ func TestOrderOfRecords(t *testing.T) {
 	}
 }
 
-func TestStoredSkipsAreReadWhole(t *testing.T) {
+func TestStoredSkipsAndRivalAreReadWhole(t *testing.T) {
 	m := maps.Clone(stored)
-	maps.Copy(m, map[string]string{"skips": "45 60 119"})
+	maps.Copy(m, map[string]string{"skips": "45 60 119", "rival": "120 3600500,0,30 * * * * (UTC)", "doubled": "true"})
 	r, err := Parse(&client.LockInfo{Metadata: m})
 	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
-	if err != nil || !maps.Equal(r.Metadata(), m) || r.Skips != (Skips{45, at(60), at(119)}) {
+	if err != nil || !maps.Equal(r.Metadata(), m) || !r.Doubled || r.Skips != (Skips{45, at(60), at(119)}) ||
+		r.Rival != (Rival{"0,30 * * * * (UTC)", at(120), 3600500 * time.Millisecond}) {
 		t.Errorf("record %+v, error %v", r, err)
 	}
 	for _, bad := range []string{"x,y", "1", "-1 0 0", "1 999999999999999 0"} {
-		m["skips"] = bad
-		if r, err := Parse(&client.LockInfo{Metadata: m}); err != nil || r.Skips != (Skips{}) {
+		m["skips"], m["rival"] = bad, bad
+		if r, err := Parse(&client.LockInfo{Metadata: m}); err != nil || r.Skips != (Skips{}) || r.Rival != (Rival{}) {
 			t.Errorf("%q is read as %+v, error %v", bad, r, err)
 		}
 	}
 }
 
 func TestFullRecordFitsIntoMetadata(t *testing.T) {
-	r := Record{Claim: "c", Skips: Skips{Count: 1}}
+	r := Record{Claim: "c", Doubled: true, Skips: Skips{Count: 1}, Rival: Rival{Schedule: strings.Repeat("1,", 128)}}
 	for _, f := range r.times() {
 		*f.value = time.Unix(1, 0)
 	}
@@ -115,7 +116,7 @@ func TestFullRecordFitsIntoMetadata(t *testing.T) {
 	for range historyLength {
 		r.History = r.History.Begin(Attempt{})
 	}
-	if m := r.Metadata(); len(m) > input.MaxEntries {
+	if m := r.Metadata(); len(m) > input.MaxEntries || len(m["rival"]) > input.MaxValue {
 		t.Errorf("%d keys: %v", len(m), m)
 	}
 }

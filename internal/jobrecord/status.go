@@ -38,6 +38,9 @@ type Status struct {
 	// Skipped counts the due times that were never started.
 	Skipped     int64     `json:"skipped,omitempty"`
 	LastSkipped time.Time `json:"last_skipped,omitzero"`
+	// OtherSchedule and Doubled suggest that two jobs share this name: see Record.
+	OtherSchedule string `json:"other_schedule,omitempty"`
+	Doubled       bool   `json:"run_twice_by_a_client,omitempty"`
 	// History is set by WithHistory.
 	History []Attempt `json:"history,omitempty"`
 
@@ -122,7 +125,7 @@ func (j *Job) status(name, holder string, now time.Time) Status {
 		Name: name, Schedule: r.Schedule, LastSuccess: r.SucceededAt, LastFailure: r.FailedAt, LastError: r.Error, RunningOn: holder,
 		LastDuration: float64(r.TookMillis) / 1000, FailuresInARow: r.Streak, GaveUp: r.GaveUp,
 		Paused: j.IsPaused(), Requested: j.IsRequested(), Ahead: r.Ahead(now).Truncate(time.Second).Seconds(), job: j,
-		Skipped: r.Skips.Count, LastSkipped: r.Skips.Last,
+		Skipped: r.Skips.Count, LastSkipped: r.Skips.Last, OtherSchedule: r.OtherSchedule(now), Doubled: r.Doubled,
 	}
 	if j.Control(Manual).Serial != 0 {
 		s.countManualRuns()

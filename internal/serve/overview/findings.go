@@ -129,6 +129,10 @@ func (v *View) judgeJobs() {
 			v.find(Warning, "The job %q has given up its run of %s.", job.Name, job.GaveUp.Format(time.RFC3339))
 		case job.Overdue > lateJob:
 			v.find(Warning, "The job %q is overdue by %s.", job.Name, Span(job.Overdue))
+		case job.OtherSchedule != "":
+			v.find(Warning, "Two jobs seem to share the name %q: its expressions %q and %q keep alternating.", job.Name, job.Schedule, job.OtherSchedule)
+		case job.Doubled:
+			v.find(Warning, "Two jobs seem to share the name %q: one client runs it twice.", job.Name)
 		}
 	}
 }

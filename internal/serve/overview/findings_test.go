@@ -116,6 +116,23 @@ func TestJobThatGaveUpOrIsAheadIsAFinding(t *testing.T) {
 	})
 }
 
+func TestSharedNameIsAFindingAndASkipIsNot(t *testing.T) {
+	inScene(t, func(s scene) {
+		for job, r := range map[string]jobrecord.Record{
+			"a": {Skips: jobrecord.Skips{Count: 3}}, "b": {Doubled: true},
+			"c": {Rival: jobrecord.Rival{Schedule: "@hourly", Replaced: time.Now(), For: 2 * time.Hour}},
+		} {
+			r.State, r.Due, r.Next = jobrecord.Done, time.Now(), time.Now().Add(time.Hour)
+			if _, err := s.Client().Acquire(s.Context(), &client.AcquireRequest{LockID: jobrecord.NewLock(job), ClientID: "schedule", Metadata: r.Metadata()}); err != nil {
+				s.Fatal(err)
+			}
+		}
+		if v := s.read(""); len(v.Findings) != 2 || !finds(v, "runs it twice") || !finds(v, `"@hourly" keep alternating`) || v.Jobs[2].Skipped != 3 {
+			s.Errorf("%+v", v)
+		}
+	})
+}
+
 // noting gives the first member a warning.
 type noting struct {
 	client.Client

@@ -108,12 +108,20 @@ func readTable(ctx context.Context, from Source, pattern string) Table {
 func readJobs(ctx context.Context, from Source, pattern string) (shown []jobrecord.Status, matching int, err error) {
 	jobs, err := jobrecord.List(ctx, from, pattern)
 	slices.SortStableFunc(jobs, func(a, b jobrecord.Status) int {
-		return cmp.Or(cmp.Compare(b.Ahead, a.Ahead), b.GaveUp.Compare(a.GaveUp), cmp.Compare(b.Overdue, a.Overdue))
+		return cmp.Or(cmp.Compare(b.Ahead, a.Ahead), b.GaveUp.Compare(a.GaveUp), cmp.Compare(b.Overdue, a.Overdue), sharesName(b)-sharesName(a))
 	})
 	for _, job := range jobs[:min(len(jobs), maxJobs)] {
 		shown = append(shown, job.WithHistory())
 	}
 	return shown, len(jobs), err
+}
+
+// sharesName is 1 for a job that may be two, and otherwise 0.
+func sharesName(job jobrecord.Status) int {
+	if job.OtherSchedule != "" || job.Doubled {
+		return 1
+	}
+	return 0
 }
 
 func readGroups(ctx context.Context, from Source, pattern string) (shown []grouprecord.Status, matching int, err error) {

@@ -124,7 +124,7 @@ function fillAttempt(mark, attempt) {
  * @param {{name: string, schedule: string, running_on?: string, next?: string, overdue_seconds: number,
  *   last_success?: string, last_failure?: string, last_error?: string, paused?: boolean,
  *   run_requested?: boolean, gave_up?: string, ahead_seconds?: number, history?: object[],
- *   skipped?: number, last_skipped?: string}} job
+ *   skipped?: number, last_skipped?: string, other_schedule?: string, run_twice_by_a_client?: boolean}} job
  */
 function fillJob(row, job) {
   put($(".name", row), job.name);
@@ -136,6 +136,8 @@ function fillJob(row, job) {
     job.ahead_seconds && `the record is ${span(job.ahead_seconds)} in the future`,
     job.gave_up && `gave up ${when(job.gave_up)}`,
     job.run_requested && "a run is requested",
+    job.other_schedule && `alternates with ${job.other_schedule}`,
+    job.run_twice_by_a_client && "one client runs it twice",
   ];
   put($(".overdue", row), notes.filter(Boolean).join("; "));
   list($(".history", row), "#attempt", [...(job.history ?? [])].reverse(), byPlace, fillAttempt);

@@ -129,6 +129,36 @@ groups:
         annotations:
           summary: "{{ $value }} items of the group {{ $labels.name }} have no owner."
 
+      - alert: RaftlockElectionHasNoLeader
+        # A process that starts after the last leader has gone exports no series.
+        expr: max by (job, name) (max_over_time(raftlock_election_has_leader[1h])) == 1 unless max by (job, name) (raftlock_election_has_leader) == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The election {{ $labels.name }} has no leader."
+
+      - alert: RaftlockJobRunsLong
+        # After an hour, or after five minutes if it makes the job skip due times.
+        expr: |
+          (max by (job, name) (raftlock_job_running_seconds) > 3600
+            or max by (job, name) (raftlock_job_running_seconds) > 300 and max by (job, name) (increase(raftlock_job_skipped_total[1h])) > 0)
+          unless max by (job, name) (raftlock_job_running_seconds) < 3 * max by (job, name) (raftlock_job_last_success_duration_seconds)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A run of the scheduled job {{ $labels.name }} takes much longer than usual."
+
+      - alert: RaftlockJobOnlySkips
+        # Skipped due times are not overdue, so a job that never gets its lock needs this alert.
+        expr: |
+          max by (job, name) (increase(raftlock_job_skipped_total[1h])) > 0
+          unless time() - max by (job, name) (raftlock_job_last_success_timestamp_seconds) < 3600
+          unless max by (job, name) (raftlock_job_running_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scheduled job {{ $labels.name }} has skipped due times, and has not succeeded for an hour."
+
       - alert: RaftlockJobOverdue
         expr: max by (job, name) (raftlock_job_overdue_seconds) > 300
         for: 1m

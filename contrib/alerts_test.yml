@@ -294,6 +294,67 @@ tests:
           - exp_labels: {severity: warning, job: raftlock, name: report}
             exp_annotations: {summary: "The scheduled job report is more than five minutes overdue."}
 
+  - name: long runs
+    interval: 1m
+    input_series:
+      - {series: 'raftlock_job_running_seconds{job="raftlock", instance="n1", name="first"}', values: 0+60x70}
+      - {series: 'raftlock_job_running_seconds{job="raftlock", instance="n1", name="slow"}', values: 0+60x70}
+      - {series: 'raftlock_job_last_success_duration_seconds{job="raftlock", instance="n1", name="slow"}', values: 4000x70}
+      - {series: 'raftlock_job_running_seconds{job="raftlock", instance="n1", name="hung"}', values: 0+60x70}
+      - {series: 'raftlock_job_last_success_duration_seconds{job="raftlock", instance="n1", name="hung"}', values: 2x70}
+      - {series: 'raftlock_job_skipped_total{job="raftlock", instance="n1", name="hung"}', values: 0+1x70}
+      - {series: 'raftlock_job_running_seconds{job="raftlock", instance="n1", name="overruns"}', values: 0+60x7 0+60x7 stale}
+      - {series: 'raftlock_job_last_success_duration_seconds{job="raftlock", instance="n1", name="overruns"}', values: 450x70}
+      - {series: 'raftlock_job_skipped_total{job="raftlock", instance="n1", name="overruns"}', values: 0+1x70}
+    alert_rule_test:
+      - {alertname: RaftlockJobRunsLong, eval_time: 5m}
+      - alertname: RaftlockJobRunsLong
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: hung}
+            exp_annotations: {summary: "A run of the scheduled job hung takes much longer than usual."}
+      - alertname: RaftlockJobRunsLong
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: first}
+            exp_annotations: {summary: "A run of the scheduled job first takes much longer than usual."}
+          - exp_labels: {severity: warning, job: raftlock, name: hung}
+            exp_annotations: {summary: "A run of the scheduled job hung takes much longer than usual."}
+
+  - name: skipped due times
+    interval: 1m
+    input_series:
+      - {series: 'raftlock_job_skipped_total{job="raftlock", instance="n1", name="blocked"}', values: 0+1x70}
+      - {series: 'raftlock_job_last_success_timestamp_seconds{job="raftlock", instance="n1", name="blocked"}', values: 0x70}
+      - {series: 'raftlock_job_skipped_total{job="raftlock", instance="n1", name="overruns"}', values: 0+1x70}
+      - {series: 'raftlock_job_last_success_timestamp_seconds{job="raftlock", instance="n1", name="overruns"}', values: 0+60x70}
+      - {series: 'raftlock_job_skipped_total{job="raftlock", instance="n1", name="running"}', values: 0+1x70}
+      - {series: 'raftlock_job_running_seconds{job="raftlock", instance="n1", name="running"}', values: 0+60x70}
+      - {series: 'raftlock_job_skipped_total{job="raftlock", instance="n1", name="rolled-back"}', values: 9x30 0x40}
+    alert_rule_test:
+      - {alertname: RaftlockJobOnlySkips, eval_time: 59m}
+      - alertname: RaftlockJobOnlySkips
+        eval_time: 67m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: blocked}
+            exp_annotations: {summary: "The scheduled job blocked has skipped due times, and has not succeeded for an hour."}
+
+  - name: elections
+    interval: 1m
+    input_series:
+      - {series: 'raftlock_election_has_leader{job="raftlock", instance="n1", name="vacant"}', values: 1 1 0x8}
+      - {series: 'raftlock_election_has_leader{job="raftlock", instance="n1", name="gone"}', values: 1 1 stale}
+      - {series: 'raftlock_election_has_leader{job="raftlock", instance="n1", name="rolling"}', values: 1 0 1 0 0 1x5}
+    alert_rule_test:
+      - {alertname: RaftlockElectionHasNoLeader, eval_time: 4m}
+      - alertname: RaftlockElectionHasNoLeader
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: raftlock, name: gone}
+            exp_annotations: {summary: "The election gone has no leader."}
+          - exp_labels: {severity: warning, job: raftlock, name: vacant}
+            exp_annotations: {summary: "The election vacant has no leader."}
+
   - name: items without an owner
     interval: 1m
     input_series:

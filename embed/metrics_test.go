@@ -73,7 +73,9 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
 	synctest.Test(t, s.playFaults)
 	synctest.Test(t, s.playJob)
+	synctest.Test(t, s.playLongRun)
 	synctest.Test(t, s.playGroup)
+	synctest.Test(t, s.playElection)
 	synctest.Test(t, s.playOverload)
 	synctest.Test(t, s.playReadmission)
 	synctest.Test(t, s.playDeadlock)
@@ -138,6 +140,32 @@ func (s *scrapes) playJob(t *testing.T) {
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
 	time.Sleep(time.Minute)
 	s.scrape(t, "jobs", prommetrics.NewJobs(locks))
+}
+
+// playLongRun looks twice at one attempt.
+func (s *scrapes) playLongRun(t *testing.T) {
+	locks := testcluster.New(t, 1).Client()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	wantError(t, "run", schedule.Run(ctx, locks, "report", "* * * * *", func(context.Context, time.Time, int64) error {
+		defer stop()
+		for range 2 {
+			time.Sleep(time.Second)
+			s.scrape(t, "long run", prommetrics.NewJobs(locks))
+		}
+		return nil
+	}), context.Canceled)
+}
+
+// playElection lets the only candidate lead and leave.
+func (s *scrapes) playElection(t *testing.T) {
+	locks := testcluster.New(t, 1).Client()
+	groups := prommetrics.NewGroups(locks)
+	wantError(t, "lead", group.NewElection(locks, "shop").Run(t.Context(), func(context.Context, int64) error {
+		s.scrape(t, "election", groups)
+		return nil
+	}), nil)
+	s.scrape(t, "election", groups)
 }
 
 // playGroup spreads more and more items, whose work fails.

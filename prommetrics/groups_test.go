@@ -2,6 +2,7 @@ package prommetrics_test
 
 import (
 	"context"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,17 +34,26 @@ func TestItemWhoseWorkKeepsFailingIsUnowned(t *testing.T) {
 	})
 }
 
-func TestElectionAloneHasNoSeries(t *testing.T) {
+func TestElectionShowsWhetherItHasALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := testcluster.New(t, 3).Client()
-		err := group.NewElection(locks, "shop").Run(t.Context(), func(context.Context, int64) error {
-			if got := jobGauges(t, prommetrics.NewGroups(locks)); len(got) != 0 {
-				t.Errorf("got %v", got)
+		groups := prommetrics.NewGroups(locks)
+		check := func(want map[string]float64) {
+			t.Helper()
+			if got := jobGauges(t, groups); !maps.Equal(got, want) {
+				t.Errorf("got %v, want %v", got, want)
 			}
+		}
+		err := group.NewElection(locks, "shop").Run(t.Context(), func(context.Context, int64) error {
+			check(map[string]float64{"raftlock_election_has_leader": 1}) // and no series of items
 			return nil
 		})
 		if err != nil {
 			t.Error(err)
 		}
+		time.Sleep(59 * time.Minute)
+		check(map[string]float64{"raftlock_election_has_leader": 0})
+		time.Sleep(2 * time.Minute)
+		check(nil)
 	})
 }

@@ -23,6 +23,7 @@ func NewJobs(c client.RaftLockClient) prometheus.Collector {
 		paused:   desc("raftlock_job_paused_seconds", "How long a scheduled job has been paused; absent without a pause."),
 		gaveUp:   desc("raftlock_job_gave_up_timestamp_seconds", "The last due time that a scheduled job has given up; absent after a success."),
 		ahead:    desc("raftlock_job_record_ahead_seconds", "How far the record of a scheduled job is in the future; absent up to a minute."),
+		running:  desc("raftlock_job_running_seconds", "How long the current attempt of a scheduled job has been running; absent without one."),
 		skipped:  desc("raftlock_job_skipped_total", "Due times of a scheduled job that were never started."),
 	}
 }
@@ -30,12 +31,12 @@ func NewJobs(c client.RaftLockClient) prometheus.Collector {
 type jobCollector struct {
 	client client.RaftLockClient
 
-	overdue, success, duration, failures, paused, gaveUp, ahead, skipped *prometheus.Desc
+	overdue, success, duration, failures, paused, gaveUp, ahead, running, skipped *prometheus.Desc
 }
 
 // Describe implements prometheus.Collector.
 func (c *jobCollector) Describe(out chan<- *prometheus.Desc) {
-	for _, desc := range []*prometheus.Desc{c.overdue, c.success, c.duration, c.failures, c.paused, c.gaveUp, c.ahead, c.skipped} {
+	for _, desc := range []*prometheus.Desc{c.overdue, c.success, c.duration, c.failures, c.paused, c.gaveUp, c.ahead, c.running, c.skipped} {
 		out <- desc
 	}
 }
@@ -61,6 +62,7 @@ func (c *jobCollector) Collect(out chan<- prometheus.Metric) {
 		gauge(c.paused, job.PausedFor, job.Paused)
 		gauge(c.gaveUp, float64(job.GaveUp.Unix()), !job.GaveUp.IsZero())
 		gauge(c.ahead, job.Ahead, job.Ahead > 0)
+		gauge(c.running, job.RunningFor, job.RunningOn != "")
 		out <- prometheus.MustNewConstMetric(c.skipped, prometheus.CounterValue, float64(job.Skipped), job.Name)
 	}
 }

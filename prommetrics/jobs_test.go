@@ -88,6 +88,33 @@ func TestJobShowsItsLastSuccessAndItsFailures(t *testing.T) {
 	})
 }
 
+func TestHungJobShowsItsAgeAndItsSkips(t *testing.T) {
+	for manual, want := range map[bool][2]float64{false: {150 * 60, 1}, true: {180 * 60, 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			locks := testcluster.New(t, 1).Client()
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer cancel()
+			running.Go(func() {
+				_ = schedule.Run(ctx, locks, "report", "@hourly", func(ctx context.Context, _ time.Time, _ int64) error {
+					<-ctx.Done()
+					return nil
+				}, schedule.WithLock(client.WithTTL(time.Hour))) // it is cancelled
+			})
+			if time.Sleep(30 * time.Minute); manual {
+				if _, err := schedule.Trigger(ctx, locks, "report", time.Time{}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(3*time.Hour + time.Second/2)
+			if got := jobGauges(t, prommetrics.NewJobs(locks)); got["running_seconds"] != want[0] || got["skipped_total"] != want[1] {
+				t.Errorf("got %v, want the age and skips %v", got, want)
+			}
+		})
+	}
+}
+
 // BenchmarkScrapeWithJobs compares scrapes of 100 000 locks with and without 10 000 jobs. Each job
 // has a full history.
 func BenchmarkScrapeWithJobs(b *testing.B) {

@@ -81,6 +81,17 @@ func (j Job) IsRequested() bool { return j.Control(Request).Follows(j.Control(Ma
 // IsRunning reports whether a regular or manual run has begun, and nobody has recorded its end.
 func (j Job) IsRunning() bool { return j.Record().IsRunning() || j.Control(Manual).IsRunning() }
 
+// runningSince is when the running attempt began. The first release stores no attempts.
+func (j Job) runningSince() time.Time {
+	if c := j.Control(Manual); c.IsRunning() {
+		return c.History.Newest().Started
+	}
+	if a := j.Record().History.Newest(); a.Result == ResultRunning {
+		return a.Started
+	}
+	return j.Record().Written
+}
+
 // Resumed is when the last pause ended. It is zero if the writer's clock was ahead of now.
 func (j Job) Resumed(now time.Time) time.Time {
 	if c := j.Control(Pause); !c.Paused && c.Time.Sub(now) <= ClockTolerance {

@@ -35,6 +35,8 @@ type Status struct {
 	PausedFor float64 `json:"paused_seconds,omitempty"`
 	// Ahead is how far the record is in the future.
 	Ahead float64 `json:"ahead_seconds,omitempty"`
+	// RunningFor is the age of the attempt on RunningOn.
+	RunningFor float64 `json:"running_seconds,omitempty"`
 	// Skipped counts the due times that were never started.
 	Skipped     int64     `json:"skipped,omitempty"`
 	LastSkipped time.Time `json:"last_skipped,omitzero"`
@@ -126,6 +128,9 @@ func (j *Job) status(name, holder string, now time.Time) Status {
 		LastDuration: float64(r.TookMillis) / 1000, FailuresInARow: r.Streak, GaveUp: r.GaveUp,
 		Paused: j.IsPaused(), Requested: j.IsRequested(), Ahead: r.Ahead(now).Truncate(time.Second).Seconds(), job: j,
 		Skipped: r.Skips.Count, LastSkipped: r.Skips.Last, OtherSchedule: r.OtherSchedule(now), Doubled: r.Doubled,
+	}
+	if holder != "" {
+		s.RunningFor = max(0, now.Sub(j.runningSince())).Truncate(time.Second).Seconds()
 	}
 	if j.Control(Manual).Serial != 0 {
 		s.countManualRuns()

@@ -17,23 +17,37 @@ import (
 // finishes, and [Trigger] still works. The pause survives deployments, and a paused job is not
 // reported as overdue.
 //
-// Pause, Resume, Trigger and [Delete] work from any process. They return [ErrUnknownJob] or an
+// Pause, Resume, [SkipMissed], Trigger and [Delete] work from any process. They return [ErrUnknownJob] or an
 // error of the client. Under a policy, they need the "lock" and "look" permissions for name+"*".
 func Pause(ctx context.Context, c client.RaftLockClient, name string) error {
-	return steer("pause", c, name, func(s *store) error { return s.setPaused(ctx, true) })
+	return steer("pause", c, name, func(s *store) error { return s.setPause(ctx, true, false) })
 }
 
 // Resume resumes a paused job. [WithCatchUp] determines which of the missed due times run.
 func Resume(ctx context.Context, c client.RaftLockClient, name string) error {
-	return steer("resume", c, name, func(s *store) error { return s.setPaused(ctx, false) })
+	return steer("resume", c, name, func(s *store) error { return s.setPause(ctx, false, false) })
 }
 
-func (s *store) setPaused(ctx context.Context, paused bool) error {
-	if err := s.read(ctx); err != nil || !paused && !s.known.IsPaused() {
+// SkipMissed skips all due times up to now, including their retries, and resumes the job if it is
+// paused. It does not stop a run in progress, or one that [Trigger] has requested.
+//
+// After a restore, call it during the recovery pause, so that the job does not repeat what it has
+// done since the backup. Instances of a release without SkipMissed treat it as [Resume].
+func SkipMissed(ctx context.Context, c client.RaftLockClient, name string) error {
+	return steer("resume", c, name, func(s *store) error { return s.setPause(ctx, false, true) })
+}
+
+// setPause also stores a skip in the pause, because a recovery pause refuses all other writes.
+func (s *store) setPause(ctx context.Context, paused, skip bool) error {
+	if err := s.read(ctx); err != nil || !paused && !skip && !s.known.IsPaused() {
 		return err
 	}
-	c := jobrecord.NewControl(jobrecord.Pause, s.known.Control(jobrecord.Pause).Serial, clientenv.Clock(s.client).Date())
-	c.Paused = paused
+	last := s.known.Control(jobrecord.Pause)
+	c := jobrecord.NewControl(jobrecord.Pause, last.Serial, clientenv.Clock(s.client).Date())
+	c.Paused, c.Skipped = paused, last.Skipped
+	if skip {
+		c.Skipped = later(c.Skipped, c.Time)
+	}
 	return s.saveControl(ctx, jobrecord.NewControlLock(s.job, c.Kind), c)
 }
 

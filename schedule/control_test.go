@@ -88,3 +88,55 @@ func TestDeleteRemovesARetiredJob(t *testing.T) {
 		}
 	})
 }
+
+func TestSkipMissedRunsNoEarlierDueTime(t *testing.T) {
+	for which := range caughtUp {
+		for _, paused := range []bool{true, false} {
+			inCluster(t, func(f *fixture) {
+				stop := f.start(f.Client(), "@hourly", nil, WithCatchUp(which))
+				sleepTo(90 * time.Minute)
+				if paused {
+					f.must(Pause(f.Context(), f.Client(), "report"))
+				} else {
+					stop()
+				}
+				sleepTo(210 * time.Minute)
+				for _, change := range []func(context.Context, client.RaftLockClient, string) error{SkipMissed, Pause, Resume} {
+					f.must(change(f.Context(), f.Client(), "report"))
+				}
+				f.start(f.Client(), "@hourly", nil, WithCatchUp(which))
+				f.wantRuns(239*time.Minute, "01:00")
+				if f.wantSkips(2, 3*time.Hour); f.status().Overdue != 0 {
+					f.Errorf("status %+v", f.status())
+				}
+				f.wantRuns(241*time.Minute, "01:00 04:00")
+			})
+		}
+	}
+}
+
+// A backup may be from the middle of a run, or from between two attempts.
+func TestSkipMissedEndsAnUnfinishedDueTime(t *testing.T) {
+	for _, work := range []func(context.Context) error{lasting(day), failing} {
+		inCluster(t, func(f *fixture) {
+			stop := f.start(f.Client(), "@hourly", work)
+			sleepTo(time.Hour + time.Second/2)
+			stop()
+			f.must(SkipMissed(f.Context(), f.Client(), "report"))
+			f.start(f.Client(), "@hourly", nil)
+			f.wantRuns(119*time.Minute, "01:00")
+			if s := f.status(); s.Overdue != 0 {
+				f.Errorf("status %+v", s)
+			}
+			f.wantRuns(121*time.Minute, "01:00 02:00")
+		})
+	}
+}
+
+func TestSkipMissedByAFastClockSkipsNoFutureRun(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		f.start(f.Client(), "@hourly", nil)
+		f.must(SkipMissed(f.Context(), setAhead(f.Client(), day), "report"))
+		f.wantRuns(61*time.Minute, "01:00")
+	})
+}

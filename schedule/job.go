@@ -212,6 +212,7 @@ func (j *job) load(ctx context.Context, calls slots) (r jobrecord.Record, err er
 	}
 	j.planner.upSince, j.planner.seen = j.dateOf(j.started), j.dateOf(j.seen).Round(time.Second) // so that each step plans the same time
 	j.lastDue, j.planner.resumed = r.Due, j.store.known.Resumed(j.clock.Date())
+	j.planner.skipped = j.store.known.Control(jobrecord.Pause).Skipped
 	if r.Schedule != j.planner.times.text {
 		j.otherSeen = j.now()
 	}

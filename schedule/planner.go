@@ -21,6 +21,7 @@ type planner struct {
 	catchUp CatchUp
 	upSince time.Time       // when this instance called Run
 	resumed time.Time       // when the last pause ended
+	skipped time.Time       // up to when an operator has skipped the due times
 	doubled bool            // this client runs the name twice
 	rival   jobrecord.Rival // as this instance last wrote it, because older releases drop it
 	// maxAttempts is 0 if there is no limit.
@@ -83,7 +84,7 @@ func (p planner) adopt(r jobrecord.Record, now time.Time) jobrecord.Record {
 		r = r.Replace(p.times.text, now)
 	}
 	r.Doubled = p.doubled || r.Doubled && r.Written.After(p.upSince) // a later deployment may have fixed it
-	return r
+	return p.skipMissed(r)
 }
 
 // first returns the record of a new job, for which nothing is due up to since.

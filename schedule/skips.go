@@ -52,6 +52,19 @@ func (p planner) advance(r jobrecord.Record, now time.Time) jobrecord.Record {
 	return p.skipUntil(r, due.Add(-1))
 }
 
+// skipMissed obeys SkipMissed: no due time up to p.skipped starts again, not even as a retry.
+func (p planner) skipMissed(r jobrecord.Record) jobrecord.Record {
+	if r.Due.After(p.skipped) {
+		return r
+	}
+	r = p.skipUntil(r, p.skipped)
+	r.Changed = later(r.Changed, p.skipped)
+	if !r.IsRunning() {
+		r.State, r.Owed, r.RetryAt = jobrecord.Done, time.Time{}, time.Time{}
+	}
+	return r
+}
+
 // upkeep advances the record while this instance runs or queues, so that skipped due times are
 // counted, and are not overdue. After an error, the next call tries again.
 func (j *job) upkeep(ctx context.Context, holdsLock bool) {

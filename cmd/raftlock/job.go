@@ -37,7 +37,7 @@ permissions "lock" and "look" for NAME*.`,
 	cmd.AddCommand(jobRunCommand(), jobHistoryCommand(), jobNextCommand(),
 		jobAction("pause", "Pause a job", `Prevents scheduled runs and retries from starting. A run in progress finishes, and
 raftlock job run still works. The job stays paused across restarts and deployments.`, changeJob(schedule.Pause, "paused")),
-		jobAction("resume", "Resume a paused job", "Resumes a paused job. The job's catch-up setting decides which missed due times run.", changeJob(schedule.Resume, "resumed")),
+		jobResumeCommand(),
 		jobAction("delete", "Remove a retired job", `Deletes a job's record, history and paused state. It exits with 75 if the job is running.
 With a policy, deleting records that another identity wrote requires the permission "force".
 
@@ -88,6 +88,20 @@ func changeJob(change func(context.Context, client.RaftLockClient, string) error
 		_, err := fmt.Fprintf(out, "the job %q is %s\n", name, done)
 		return err
 	}
+}
+
+func jobResumeCommand() *cobra.Command {
+	var skip bool
+	cmd := jobAction("resume", "Resume a paused job", `Resumes a paused job. The job's catch-up setting decides which missed due times run.
+With --skip-missed, none of them runs. After a restore, use that during the recovery pause.`,
+		func(ctx context.Context, out io.Writer, locks client.RaftLockClient, name string) error {
+			if skip {
+				return changeJob(schedule.SkipMissed, "resumed, and skips all due times up to now")(ctx, out, locks, name)
+			}
+			return changeJob(schedule.Resume, "resumed")(ctx, out, locks, name)
+		})
+	cmd.Flags().BoolVar(&skip, "skip-missed", false, "skip all due times up to now, and their retries; the job need not be paused")
+	return cmd
 }
 
 func jobRunCommand() *cobra.Command {

@@ -60,7 +60,7 @@ If the command is interrupted, run it again before you start any member.`,
 			if err != nil {
 				return err
 			}
-			warnings := assumptions(&to, &report)
+			warnings := assumptions(&to, &report) + dueJobs(&report)
 			if empty && alone {
 				warnings += emptyIsAnother
 			}

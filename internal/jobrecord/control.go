@@ -31,6 +31,8 @@ type Control struct {
 	Time    time.Time
 	Paused  bool
 	History History
+	// Skipped is in a Pause. No due time up to it starts any more.
+	Skipped time.Time
 }
 
 // NewControl returns a control that supersedes those up to a serial.
@@ -67,6 +69,9 @@ func (c Control) Metadata() map[string]string {
 	if c.Kind == Pause {
 		m["paused"] = strconv.FormatBool(c.Paused)
 	}
+	if !c.Skipped.IsZero() {
+		m["skipped"] = c.Skipped.UTC().Format(time.RFC3339Nano)
+	}
 	c.History.addTo(m)
 	return m
 }
@@ -82,6 +87,15 @@ func parseControl(lock *client.LockInfo, kind Kind) (c Control, err error) {
 	}
 	if c.Time, err = parseTime(m["time"]); err != nil {
 		return Control{}, badKey(lock, "time")
+	}
+	if text := m["skipped"]; text != "" {
+		if c.Skipped, err = parseTime(text); err != nil {
+			return Control{}, badKey(lock, "skipped")
+		}
+	}
+	// An operator's clock that is ahead must not skip the future.
+	if !c.Written.IsZero() && c.Skipped.Sub(c.Written) > ClockTolerance {
+		c.Skipped = c.Written
 	}
 	return c, nil
 }

@@ -56,6 +56,17 @@ func testReleasedJob(t *testing.T, file string) {
 	}
 }
 
+func TestStoredSkipOfAPauseIsReadWhole(t *testing.T) {
+	m := map[string]string{
+		"version": "1", "id": "PPPPPPPPPP", "serial": "3", "paused": "false", "time": "1970-01-01T00:01:10Z", "skipped": "1970-01-01T00:01:00.5Z",
+	}
+	var job Job
+	err := job.Add(&client.LockInfo{LockID: NewControlLock("report", Pause), Metadata: m})
+	if c := job.Control(Pause); err != nil || !maps.Equal(c.Metadata(), m) || !c.Skipped.Equal(time.UnixMilli(60_500)) {
+		t.Errorf("control %+v, error %v", c, err)
+	}
+}
+
 func TestContentsOrderTheControls(t *testing.T) {
 	running := History{}.Begin(Attempt{})
 	ascending := []Control{
@@ -79,7 +90,7 @@ func TestOddControlsAndAttempts(t *testing.T) {
 		kind    Kind
 		key     string
 		refused bool
-	}{{Pause, "version", true}, {Pause, "serial", true}, {Request, "time", true}, {Manual, "h0", false}, {"later", "version", false}} {
+	}{{Pause, "version", true}, {Pause, "serial", true}, {Request, "time", true}, {Pause, "skipped", true}, {Manual, "h0", false}, {"later", "version", false}} {
 		metadata := NewControl(c.kind, 0, time.Time{}).Metadata()
 		metadata[c.key] = "1,2,3,99,failed,,short"
 		var job Job

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -95,6 +96,49 @@ func TestOldAndNewInstancesRepeatAndMissNoDueTime(t *testing.T) {
 		}
 		if t.Log(counts); len(counts) != 6 {
 			t.Error("a kind of run is missing")
+		}
+	})
+}
+
+// Old instances meet records with skips and with another expression, and rewrite them.
+func TestRolloutAndRollbackOfAnExpressionAreQuiet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, begun := testcluster.New(t, 3), time.Now().Truncate(time.Hour)
+		var mu sync.Mutex
+		var ran, warnings []string
+		note := func(list *[]string, text string) { mu.Lock(); defer mu.Unlock(); *list = append(*list, text) }
+		work := func(_ context.Context, due time.Time, _ int64) error { note(&ran, due.UTC().Format("15")); return nil }
+		report := func(_ time.Time, err error) { t.Error(err) }
+		var instances sync.WaitGroup
+		instance := func(old bool, from, until time.Duration) {
+			instances.Go(func() {
+				time.Sleep(time.Until(begun.Add(from * time.Minute)))
+				ctx, cancel := context.WithDeadline(t.Context(), begun.Add(until*time.Minute))
+				defer cancel()
+				if old {
+					_ = released.Run(ctx, c.Client(), "report", "@hourly", work, released.OnError(report))
+				} else {
+					_ = schedule.Run(ctx, c.Client(), "report", "0 * * * *", work, schedule.OnError(report),
+						schedule.OnWarning(func(text string) { note(&warnings, text) }))
+				}
+			})
+		}
+		instance(true, 0, 70)
+		instance(false, 30, 90)   // a rollout, and then an outage
+		instance(false, 190, 260) // it skips 02:00
+		instance(true, 220, 310)  // a rollback, and another outage
+		instance(false, 375, 380) // it obeys SkipMissed
+		instance(true, 385, 430)  // so does this one, by the record
+		time.Sleep(time.Until(begun.Add(370 * time.Minute)))
+		if err := schedule.SkipMissed(t.Context(), c.Client(), "report"); err != nil {
+			t.Error(err)
+		}
+		instances.Wait()
+		if got := strings.Join(ran, " "); got != "01 03 04 05 07" {
+			t.Errorf("the runs are %s", got)
+		}
+		if len(warnings) != 2 || !strings.Contains(warnings[0], "T02:00") || !strings.Contains(warnings[1], "T06:00") {
+			t.Errorf("the warnings are %q", warnings)
 		}
 	})
 }

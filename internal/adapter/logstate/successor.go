@@ -51,6 +51,7 @@ type Report struct {
 	LastWrite   time.Time     // by its leader's clock; zero if that is not known
 	LongestTTL  time.Duration // in the log since the last snapshot, without the periods of client.Once
 	Held        int           // locks
+	DueJobs     DueJobs       // only of a restore
 
 	Pause      time.Duration
 	TokenFloor int64 // all new tokens are greater

@@ -151,6 +151,7 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 	self := storage.MemberID{NodeID: bootstrap.RandomID()}
 	self.Incarnation = self.NodeID
 	next, report, err := old.Successor(to.Name, self, o)
+	report.DueJobs = old.DueJobs(o.Now)
 	if err != nil || o.DryRun {
 		return report, err
 	}

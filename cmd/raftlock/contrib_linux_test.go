@@ -91,9 +91,15 @@ func TestLongPrometheusScrapesTheManifest(t *testing.T) {
 }
 
 func TestManifestsAreRestricted(t *testing.T) {
-	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-recover.yaml", "kubernetes-restore.yaml", "../examples/service/kubernetes.yaml"} {
+	for _, file := range []string{"kubernetes.yaml", "kubernetes-join.yaml", "kubernetes-join-volumes.yaml", "kubernetes-recover.yaml", "kubernetes-restore.yaml", "../examples/service/kubernetes.yaml"} {
 		inContrib(t, file, `\n(?: {2}| {6})securityContext: \{runAsNonRoot: true, .*seccompProfile: \{type: RuntimeDefault\}`)
 		inContrib(t, file, `securityContext:\s+allowPrivilegeEscalation: false\s+.*\s+capabilities: \{drop: \[ALL\]\}`)
+	}
+}
+
+func TestStatefulSetsStartTheirPodsInParallel(t *testing.T) {
+	for _, file := range []string{"kubernetes.yaml", "kubernetes-join-volumes.yaml"} {
+		inContrib(t, file, `(?s)publishNotReadyAddresses: true\n.*kind: StatefulSet\n.*\n  podManagementPolicy: Parallel\n`)
 	}
 }
 

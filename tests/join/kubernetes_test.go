@@ -3,7 +3,9 @@ package join
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -121,6 +123,27 @@ func TestKubernetesRecoversFromTwoKilledVoters(t *testing.T) {
 		check(t, after.Release(t.Context()))
 		if after.Token() <= before.Token() || !slices.Contains(d.Settle(), voters[2]) {
 			t.Errorf("token %d follows %d, and the survivor is a %s", after.Token(), before.Token(), voters[2].Role())
+		}
+	})
+}
+
+// By default, a StatefulSet would start no second pod here.
+func TestFirstPodOfAStatefulSetNamesThePodOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.Deploy(t, 3)
+		pods := d.Instances()
+		for _, pod := range slices.Backward(pods) {
+			d.Stop(pod)
+		}
+		first := d.Restart(pods[0])
+		time.Sleep(time.Minute)
+		if err := first.Probe(t.Context()); err == nil || !strings.Contains(err.Error(), "podManagementPolicy: Parallel") {
+			t.Errorf("the probe of the first pod: %v", err)
+		}
+		d.Restart(pods[1])
+		d.Restart(pods[2])
+		if voters := d.Settle(); len(voters) != 3 {
+			t.Errorf("%d voters are back", len(voters))
 		}
 	})
 }

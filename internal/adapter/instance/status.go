@@ -61,11 +61,20 @@ func (in *Instance) problem(k *knowledge) string {
 	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error
 		return "TLS with other instances fails" + because(unreached) + ": give all instances the same secret, or certificates of one CA"
 	case k.KnowsCluster:
-		return "no leader" + because(unreached) + ": restart voters to restore the quorum; if they are permanently lost, run `raftlock recover --live`"
+		return "no leader" + because(unreached) + ": restart voters to restore the quorum" + in.startOrder() + "; if they are permanently lost, run `raftlock recover --live`"
 	case in.cfg.InitPause > 0:
 		return "no cluster was found, and none can be bootstrapped yet" + because(k.obstacle)
 	}
 	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
+}
+
+// startOrder is advice for an instance with a persistent volume. By default, a StatefulSet starts no
+// other pod until this one is ready.
+func (in *Instance) startOrder() string {
+	if in.cfg.Ephemeral {
+		return ""
+	}
+	return " (a StatefulSet needs podManagementPolicy: Parallel for that)"
 }
 
 // notes say what the cluster waits for, and why it has changed. Only the leader tells the latter,

@@ -90,7 +90,7 @@ func (r *Replica) proposeBatch() {
 	r.leader.label(b)
 	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes.For(&b.entry), r.now.UnixMicro()
 	if b.entry.First {
-		b.entry.Floor = r.tokenFloor(b.entry.Wall)
+		b.entry.Floor = r.tokenFloor(floorByClock(b.entry.Wall, r.lastWall, r.table.LastToken()))
 	}
 	if err := r.raw.Propose(r.proposals.encode(b)); err != nil {
 		if !errors.Is(err, raft.ErrProposalDropped) {
@@ -178,6 +178,7 @@ func (r *Replica) applyBatch(b *batch) {
 
 // count counts what an entry did. If it left expired locks behind, another must follow.
 func (r *Replica) count(e *command.Entry, out *fsm.Outcome) {
+	r.lastWall = max(r.lastWall, e.Wall)
 	r.stats.note(time.UnixMicro(e.Wall), r.now, Tally{
 		Granted: out.Granted, Ended: out.Ended, Expired: observe.Expired(out),
 		Held: float64(out.HeldFor),

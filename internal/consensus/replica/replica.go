@@ -99,6 +99,7 @@ type Replica struct {
 
 	applied       uint64         // the index of the last applied entry
 	stampTerm     uint64         // the term of the last applied entry with a stamp
+	lastWall      int64          // the latest wall clock in the entries since the last restore, in µs; else 0
 	newestApplied command.Format // the newest format of the applied entries
 	mayPause      bool           // the table may hold fsm.PauseLock
 

@@ -236,7 +236,7 @@ func (r *Replica) restore(s *fsm.Loaded) {
 	r.roster, r.conf = &h.Members, h.Meta().GetConfState()
 	r.log.floor = r.roster.Index
 	r.clock.applied(r.table.Now())
-	r.stats = stats{} // it lacks the entries that the snapshot replaces
+	r.stats, r.lastWall = stats{}, 0 // they lack the entries that the snapshot replaces
 	r.cfg.Recorder.Skipped()
 	r.snapshots.policy.restart(s.Size)
 	if w := r.cfg.Watchers; w != nil {

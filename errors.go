@@ -20,6 +20,10 @@ var (
 	// does not help. Either restore the old directory, or call [Node.ReplaceMember] on a running
 	// member (raftlock member replace NAME) and restart this one with an empty directory.
 	//
+	// A member also fails with ErrDiskLost if the leader shows that its log lacks entries which it
+	// has acknowledged, as after a rollback of its disk. Replace it in the same way. With Join, only
+	// restart it with an empty directory.
+	//
 	// A single-member cluster also fails with ErrDiskLost if a larger cluster of the same name
 	// knows its member with a different data directory. This happens when the first member of a
 	// cluster that has since grown is bootstrapped again.

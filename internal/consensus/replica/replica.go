@@ -283,10 +283,37 @@ func (r *Replica) keepsFromRaft(m *raftpb.Message) bool {
 	return r.disk.drops(m) || m.GetType() == raftpb.MsgTimeoutNow && !r.takesOver(m)
 }
 
+// checkLogIsWhole fails if this member has lost entries that it has acknowledged; raft would panic.
+// A heartbeat commits only such entries, and the appender puts them into r.log before it acknowledges them.
+func (r *Replica) checkLogIsWhole(m *raftpb.Message) error {
+	if m.GetType() != raftpb.MsgHeartbeat {
+		return nil
+	}
+	last, err := r.log.LastIndex()
+	if err != nil || m.GetCommit() <= last {
+		return err
+	}
+	return fmt.Errorf("%w: its log ends at index %d, but this member has acknowledged index %d, "+
+		"so the disk was rolled back to an old copy or has lost writes; restart this member with an empty data directory; "+
+		"without Join, first run `raftlock member replace` with its name", membership.ErrDiskLost, last, m.GetCommit())
+}
+
+// stepRaft gives a message to raft, which may drop it.
+func (r *Replica) stepRaft(m *raftpb.Message) error {
+	err := r.raw.Step(m)
+	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) {
+		return fmt.Errorf("step %v: %w", m.GetType(), err)
+	}
+	return nil
+}
+
 // Step takes a message of a peer, or the disk's answer. An error ends the member.
 func (r *Replica) Step(m *raftpb.Message) error {
 	if r.keepsFromRaft(m) {
 		return nil
+	}
+	if err := r.checkLogIsWhole(m); err != nil {
+		return err
 	}
 	r.noteDelay(m)
 	r.heedPreVote(m)
@@ -298,9 +325,8 @@ func (r *Replica) Step(m *raftpb.Message) error {
 			return err
 		}
 	}
-	err := r.raw.Step(m)
-	if err != nil && !errors.Is(err, raft.ErrProposalDropped) && !errors.Is(err, raft.ErrStepPeerNotFound) {
-		return fmt.Errorf("step %v: %w", m.GetType(), err)
+	if err := r.stepRaft(m); err != nil {
+		return err
 	}
 	if err := r.learnCommit(m); err != nil {
 		return err

@@ -1,12 +1,16 @@
 package replica
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
 // The leases of the process's own holders run out during a freeze.
@@ -48,5 +52,19 @@ func TestTickDoesNotVisitWaitingCalls(t *testing.T) {
 	}
 	if trap.leaving != 0 {
 		t.Error("the leader visits all waiting calls for a silent member that has none")
+	}
+}
+
+func TestHeartbeatBeyondTheLogEndsTheMember(t *testing.T) {
+	l := newHarness(t, 3)
+	leader, follower := l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	l.acquire(leader, "a", "holder", time.Minute)
+	last, _ := follower.log.LastIndex()
+	for i, want := range []error{nil, membership.ErrDiskLost} {
+		beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader.id, To: &follower.id, Term: new(leader.r.term), Commit: new(last + uint64(i))}
+		if err := follower.r.Step(beat); !errors.Is(err, want) {
+			t.Errorf("a commit index %d beyond the log: %v, want %v", i, err, want)
+		}
 	}
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the tests that skip without root, because they mount or make namespaces. Only the test
+# Runs the tests that skip without root, because they mount, make namespaces or change owners. Only the test
 # programs run under sudo, so Go's caches keep their owner. A test that skips or is gone is a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 tests=(
 	# cmd/raftlock
 	TestCommandReadsThoughDevTTYIsNoTerminal TestInterruptOfTheFirstProcess TestWaitEndsASearchThatHangs
+	TestRestoreAndRecoverAsRootKeepTheOwner
 	# cmd/raftlock/internal/supervise
 	TestEarlyReadDoesNotPutOffSIGKILL TestForeignProcessTable TestHaltedGroupIsHaltedAgain
 	TestHiddenProcessOfTheGroupMayCleanUp TestNewEndsDoNotWaitForARead
@@ -14,6 +15,8 @@ tests=(
 	# embed
 	TestLongFullDisk TestLogWarnsOfADiskWithoutRoomForTheNextSegment TestLongMemberOutlivesADiskThatWasFull
 	TestLongNoRoomForALeadersSnapshot TestLongNoRoomForASnapshot
+	# internal/adapter/walstore
+	TestKeepOwnerGivesOnlyWhatTheCommandMade
 )
 as_root='env RAFTLOCK_LONG=1'
 ((EUID == 0)) || as_root="sudo $as_root"
@@ -21,7 +24,7 @@ names=${tests[*]}
 
 mkdir -p bin
 "${GO:-go}" test -vet=off -v -exec "$as_root" -run "^(${names// /|})\$" \
-	./cmd/raftlock ./cmd/raftlock/internal/supervise ./embed | tee bin/root.log
+	./cmd/raftlock ./cmd/raftlock/internal/supervise ./embed ./internal/adapter/walstore | tee bin/root.log
 for test in "${tests[@]}"; do
 	grep -q "^--- PASS: $test " bin/root.log || { echo "$test has not run" >&2; exit 1; }
 done

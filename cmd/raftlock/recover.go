@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/internal/adapter/recovery"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
 )
 
 const shortPause = "WARNING: --pause is shorter than a TTL that was in use. Such a lock may get a second holder."
@@ -41,6 +42,12 @@ func (r *recovering) complete(cmd *cobra.Command) error {
 		return exit.Misuse("--data-dir is required")
 	}
 	return nil
+}
+
+// keepOwner leaves the data directory usable for its member if the command runs under sudo. Defer its result.
+func (r *recovering) keepOwner(cmd *cobra.Command) func() {
+	finish := walstore.KeepOwner(r.dir)
+	return func() { fmt.Fprint(cmd.OutOrStdout(), finish()) }
 }
 
 func recoverCommand() *cobra.Command {
@@ -80,6 +87,7 @@ new cluster grants no locks during the recovery pause, which you set with --paus
 			if err := r.complete(cmd); err != nil {
 				return err
 			}
+			defer r.keepOwner(cmd)()
 			report, err := recovery.Recover(cmd.Context(), r.dir, r.options)
 			if err != nil {
 				return err

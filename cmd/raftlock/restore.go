@@ -49,6 +49,7 @@ If the command is interrupted, run it again before you start any member.`,
 			if err := r.complete(cmd); err != nil {
 				return err
 			}
+			defer r.keepOwner(cmd)()
 			if to.Name == "" && members == "" {
 				to.Name, alone = restoredPrefix+strings.ToLower(rand.Text()[:6]), true
 			}

@@ -56,7 +56,7 @@ func execute(ctx context.Context, args []string, out, errOut io.Writer) (code in
 		}
 	}
 	cmd, err := root.ExecuteContextC(ctx)
-	err = connect.NameProxy(cmd, err)
+	err = connect.NameJoin(cmd, connect.NameProxy(cmd, err))
 	var message strings.Builder
 	code = exit.Report(ctx, err, cmd.CommandPath(), parsed, &message)
 	if message.Len() == 0 || output.WriteLast(ctx, errOut, message.String()) {

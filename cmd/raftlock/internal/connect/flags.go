@@ -23,6 +23,8 @@ import (
 // SilentAfter is how long a cluster may take to show that it is there, after a call has timed out.
 const SilentAfter = 3 * time.Second
 
+const defaultEndpoint = "127.0.0.1:7001"
+
 // Flags is how a command finds its cluster.
 type Flags struct {
 	endpoints             []string // each is a list; pflag's StringSlice would read only its first line
@@ -37,7 +39,7 @@ type Flags struct {
 func (c *Flags) Register(cmd *cobra.Command) {
 	c.warn = cmd.PrintErrln
 	f := cmd.Flags()
-	f.StringArrayVar(&c.endpoints, "endpoints", []string{"127.0.0.1:7001"}, "`addresses` of the cluster, as host:port,...: the value of --join, or all fixed members' client addresses")
+	f.StringArrayVar(&c.endpoints, "endpoints", []string{defaultEndpoint}, "`addresses` of the cluster, as host:port,...: the value of --join, or all fixed members' client addresses")
 	f.StringVar(&c.secretFile, "secret-file", "", "`file` with the cluster's secret, instead of certificates")
 	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")

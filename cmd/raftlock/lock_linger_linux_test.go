@@ -129,3 +129,47 @@ func TestLingerEndsAtCtrlC(t *testing.T) {
 	term.types("\x03")
 	term.sees("terminated processes that the command left running")
 }
+
+func TestSignalWhileLingeringLeavesTheJobDone(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for name, c := range map[string]struct {
+		sig  unix.Signal
+		exit string
+		want int
+	}{"term": {unix.SIGTERM, "0", 0}, "hup": {unix.SIGHUP, "0", 0}, "int": {unix.SIGINT, "0", -1}, "failed": {unix.SIGTERM, "3", 3}} {
+		p := f.lingering(c.exit, "once", name, "--every=1h")
+		send(t, p.Process.Pid, c.sig)
+		if code := p.end(); code != c.want || strings.Contains(p.err.String(), "does not count") {
+			t.Errorf("%s: exit code %d: %s", name, code, &p.err)
+		}
+		wantInOutput(t, p.err.String(), "warning: terminated")
+		if out := f.ends("once "+name+" --every 1h -- echo again", 0, ""); (out == "") != (c.exit == "0") {
+			t.Errorf("%s: the next call prints %q", name, out)
+		}
+	}
+}
+
+func TestSignalBeforeLingeringLeavesTheJobUndone(t *testing.T) {
+	t.Parallel()
+	p := newFleet(t, 1, nil).raftlock("once", "a", "--every=1h", "--", "sh", "-c",
+		`trap 'sleep 600 & exit 0' TERM; : >ready; while :; do sleep 0.02; done`)
+	p.Dir = t.TempDir()
+	p.start()
+	eventually(t, "the script has its handler", func() bool { return exists(filepath.Join(p.Dir, "ready")) })
+	send(t, p.Process.Pid, unix.SIGTERM)
+	p.end()
+	wantInOutput(t, p.err.String(), "does not count as done")
+}
+
+// Without the signal, once would try for the whole TTL.
+func TestSignalWhileLingeringEndsTheAttemptsToRecord(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, newProxies(t, 1))
+	p := f.lingering("0", "once", "a", "--every=1h", "--ttl=1h", "--endpoints", f.way.endpoints())
+	f.way.cut()
+	send(t, p.Process.Pid, unix.SIGTERM)
+	if code := p.end(); code != 0 || !strings.Contains(p.err.String(), "could not be recorded") {
+		t.Errorf("exit code %d: %s", code, &p.err)
+	}
+}

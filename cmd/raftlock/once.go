@@ -22,9 +22,9 @@ nightly job or 50m for an hourly one. The period must also be longer than the jo
 waiting machine may repeat it. A changed --every applies from the next run on. To run the
 job again sooner, use: raftlock release NAME:done --force
 
-A run succeeds if COMMAND exits with 0, unless a signal sent to raftlock asked COMMAND, or a
-process that it left running, to terminate. COMMAND runs at least once, not exactly once:
-if its machine dies before the success is recorded, it runs again.
+A run succeeds if COMMAND exits with 0, unless raftlock got a signal to terminate before that.
+A later signal only ends the processes that COMMAND left running. COMMAND runs at least once,
+not exactly once: if its machine dies before the success is recorded, it runs again.
 
 COMMAND runs under the lock NAME. The exit codes are those of raftlock lock, except:
 

@@ -99,7 +99,8 @@ func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 }
 
 // runTurn runs the command, and has its success recorded. A command that was told to end
-// may exit with 0 although it has stopped halfway. That is no success.
+// may exit with 0 although it has stopped halfway. That is no success. A signal that only
+// ends the wait for its leftover processes counts like the end of --linger.
 func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error, giveUp func()) error {
 	result, err := o.supervise(s, t)
 	// During an outage, Once tries to record until the hold expires. A signal ends that
@@ -109,10 +110,13 @@ func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	signal.Stop(told) // now it has every signal that has come
 	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
 	lost := grantIsOver(t.Err()) // if the hold has only expired, that was after the command's end
-	if exited && !lost && len(told) == 0 {
+	if exited && !lost && (len(told) == 0 || result.Lingered) {
 		t.result <- nil
 		defer context.AfterFunc(later, giveUp)()
-		return o.succeeded(s.witness, <-finished)
+		if len(told) > 0 { // not at once: Once would take the run for interrupted
+			defer time.AfterFunc(o.releaseTime(), giveUp).Stop()
+		}
+		return s.withInterrupt(result, o.succeeded(s.witness, <-finished))
 	}
 	t.result <- errNotDone
 	<-finished

@@ -113,6 +113,9 @@ type Result struct {
 	HadTerminal bool
 	// Interrupted says that a SIGINT has come before its start or after its end. It could not catch that.
 	Interrupted bool
+	// Lingered says that the command exited before any signal asked it to terminate, and left
+	// processes running. A later signal has reached only those.
+	Lingered bool
 	// CutShort names the processes that the command left running at a normal exit, and that
 	// were terminated before they finished. It is empty if there were none.
 	CutShort string

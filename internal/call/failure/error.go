@@ -79,8 +79,6 @@ func (a *API[E, V]) reason(f *Failure) error {
 		err = a.Closed
 	case f.Closed:
 		err = fmt.Errorf("%w: %w", err, closedMember{a.Closed})
-	case f.Code == pb.ErrorCode_LOCK_HELD && f.Reason == "": // the most frequent failure saves five look-ups
-		return err
 	case f.IsShed():
 		return fmt.Errorf("%w: %w", err, a.Overloaded)
 	}

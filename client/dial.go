@@ -21,7 +21,8 @@ import (
 // for one TTL.
 //
 // After a member's first response, Acquire, Release, Renew and withdrawals share one stream to it;
-// see Config.Stream. A client can have about 16 000 calls open at each member. If waiters reach
+// see Config.Stream. While a client's first acquire is late, later ones wait for its response or
+// for the stream. A client can have about 16 000 calls open at each member. If waiters reach
 // that limit at all endpoints, further acquires and reads wait too. Renewals, releases and
 // withdrawals never queue behind other calls.
 //

@@ -16,7 +16,7 @@ import (
 // A client in process has no endpoints. Its hedged renewal begins when a whole attempt has run out.
 //
 // In a busy process, the allowance can make the first part longer than the lease. Its answer may
-// be just late, so it goes on. The next member gets a hedged renewal when the plain part is over.
+// be just late, so it goes on. Other members get a hedged renewal when the plain part is over.
 
 // hedgedRenewals are the hedged renewals of one holder. The zero value is ready.
 type hedgedRenewals struct {

@@ -42,6 +42,10 @@ const recoveredTrailer = "raftlock-recovered"
 // of it, or the repeats of a short call would all go to a member that hangs.
 const suspectAfter = time.Second
 
+// maxHedged is how many other endpoints get a renewal that is late. The first may be the same
+// member under another name, or hang as well.
+const maxHedged = 3
+
 // attemptTimeout keeps a member that hangs from costing the whole time of a call that others could
 // answer. It counts from x.Sent. Zero is no limit.
 func (x *exchange) attemptTimeout(ctx context.Context, others int) time.Duration {
@@ -125,6 +129,7 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	}
 	if x.isLockCall() && c.mayStream(x.bounded) {
 		c.pool.offerStream(c.life, e, c.gate)
+		c.greeting.end()
 	}
 	return nil
 }
@@ -170,8 +175,9 @@ func (x *exchange) watch(ctx context.Context, conn lane, size, others int) watch
 		w.ctx, w.cancel = c.clock.WithTimeout(ctx, limit-age)
 		if opts := callctx.OptionsOf(ctx); opts.Hedge != nil && x.Op == retry.Renew && opts.HedgeAfter < limit {
 			w.hedge = new(c.clock.AfterFunc(opts.HedgeAfter-age, func() {
-				if others := c.pool.others(e, laneUrgent); len(others) > 0 {
-					opts.Hedge(others[0])
+				others := c.pool.others(e, laneUrgent)
+				for _, other := range others[:min(len(others), maxHedged)] {
+					opts.Hedge(other)
 				}
 			}))
 		}

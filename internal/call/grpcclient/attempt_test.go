@@ -652,8 +652,9 @@ func TestBusyClientKeepsItsLockIfAnyMemberRenewsIt(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					f := newFleet(t)
 					f.member(n1, renewsAfter(took.leader)).leader = n1
-					f.member(n2, renewsAfter(took.other)).leader = n1
-					c := f.client(nil, n1, n2)
+					f.member(n2, renewsAfter(time.Hour)).leader = n1
+					f.member(n3, renewsAfter(took.other)).leader = n1
+					c := f.client(nil, n1, n2, n3)
 					if _, err := c.Acquire(t.Context(), acquireReq()); err != nil { // it learns who leads
 						t.Fatal(err)
 					}

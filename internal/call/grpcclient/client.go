@@ -53,9 +53,9 @@ type Client struct {
 	pool       *pool
 	gate       *admission.Gate
 	defaultTTL atomic.Int64
-	local      atomic.Pointer[Local]         // nil without SetLocal
-	watching   atomic.Bool                   // see offerWatch
-	greeting   atomic.Pointer[chan struct{}] // nil unless greet is running
+	local      atomic.Pointer[Local] // nil without SetLocal
+	watching   atomic.Bool           // see offerWatch
+	greeting   greeting
 	sweeper    sweeper
 	reads      sharedReads
 	exchanges  sync.Pool // of *exchange, for lock calls
@@ -99,6 +99,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c.life, c.endLife = context.WithCancel(context.Background())
+	c.greeting.needed, c.greeting.end = context.WithCancel(c.life)
 	c.halfway, c.endHalfway = context.WithCancel(context.Background())
 	c.cleanup, c.endCleanup = context.WithCancel(context.Background())
 	c.Calls = inflight.NewCounter()

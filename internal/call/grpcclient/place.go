@@ -25,7 +25,7 @@ func (x *exchange) enter(ctx context.Context) (f *failure.Failure) {
 	} else if x.place, f = x.client.gate.Enter(ctx, x.Limit(), x.Closed, failure.ClientClosed); f != nil {
 		return x.Settle(f)
 	}
-	waited := x.awaitFirstStream(ctx) || x.place.Waited > 0
+	waited := x.awaitGreeting(ctx) || x.place.Waited > 0
 	if callctx.TellAdmitted(ctx, x.place); !waited {
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -27,7 +26,6 @@ type pool struct {
 	hosts *hosts
 
 	voterReached chan struct{} // wakes the watch of the voters
-	offered      atomic.Bool   // offerStream has opened a stream
 
 	mu struct {
 		sync.Mutex

@@ -4,13 +4,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/metadata"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
-	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/pb"
@@ -21,8 +19,6 @@ const (
 	// for a member that did not accept the last one.
 	reopenAfter = time.Second
 	refusedFor  = 30 * time.Second
-	// maxGreeted is how many endpoints greet pings. A name may have hundreds of addresses.
-	maxGreeted = 5
 )
 
 // mayStream reports whether a call may go on the stream, or be direct. One with gRPC headers of its
@@ -61,61 +57,6 @@ func (p *pool) offerStream(ctx context.Context, e *endpoint, gate *admission.Gat
 		p.clock.AfterFunc(proxyLimit, stream.Shut)
 	}
 	e.stream.Store(stream)
-	p.offered.Store(true)
-}
-
-// awaitFirstStream lets the concurrent acquires of a new client wait for a ping and a stream, and
-// reports whether this one has. In an overload, their unary calls would all be late and feed it, and
-// no answer would ever offer a stream. A lone acquire saves the two round trips.
-func (x *exchange) awaitFirstStream(ctx context.Context) (waited bool) {
-	c := x.client
-	done := c.greeting.Load()
-	if done == nil && (c.pool.offered.Load() || !x.place.HasCompany() || c.local.Load() != nil) || !c.mayStream(ctx) {
-		return false
-	}
-	if own := new(make(chan struct{})); done == nil && c.greeting.CompareAndSwap(nil, own) {
-		c.Calls.Join()
-		go func() {
-			defer c.Calls.End()
-			defer close(*own)
-			defer c.greeting.Store(nil)
-			c.greet(ctx)
-		}()
-	}
-	if done = c.greeting.Load(); done != nil {
-		x.Clock.SleepUnless(ctx, x.Left(), *done)
-	}
-	return true
-}
-
-// greet pings all endpoints, because one may hang. It returns when the leader has a stream, or any
-// member if the leader is none of them. The values of call may be the credentials for a ping.
-func (c *Client) greet(call context.Context) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(call))
-	defer context.AfterFunc(c.life, cancel)()
-	list := c.pool.choose(ctx, laneUrgent, false, false)
-	defer c.clock.AfterFunc(runqueue.Stretch(2*pingTimeout), cancel).Stop()
-	var pings sync.WaitGroup
-	for _, e := range list[:min(len(list), maxGreeted)] {
-		pings.Go(func() {
-			if !c.serves(ctx, e, laneUrgent) || slices.ContainsFunc(list, func(other *endpoint) bool {
-				return other.name != e.name && other.name == e.leaderNamed() && other.ready(laneUrgent)
-			}) {
-				return
-			}
-			c.pool.offerStream(c.life, e, c.gate)
-			if s := e.stream.Load(); s != nil {
-				select {
-				case <-s.Greeted():
-				case <-s.Done():
-				case <-ctx.Done():
-				}
-			}
-			cancel()
-		})
-	}
-	pings.Wait()
-	cancel()
 }
 
 // wantsStream reports whether it is time for a new stream. The pool's mutex is held.

@@ -134,7 +134,8 @@ func (r *Replica) noteDelay(m *raftpb.Message) {
 // heedPreVote frees a slow follower to vote before its own long timeout has passed:
 //   - Its leader asks for votes. That one has stepped down at the start of a spike, before it had heard of any delay.
 //   - Another member has given the leader up, and this one misses it, too. Heartbeats come in clumps
-//     here, but those are at most two delays apart.
+//     here, at most two delays apart unless the leader is much slower. Such a leader can lose
+//     to an idle member that has not heard of its delay yet, as it would by a hand-over.
 func (r *Replica) heedPreVote(m *raftpb.Message) {
 	if m.GetType() != raftpb.MsgPreVote || m.GetTerm() <= r.term || r.role != raft.StateFollower || r.Allowance() == 0 {
 		return

@@ -25,10 +25,13 @@ type lateClient struct {
 	unary map[string]int
 }
 
-func newLateClient(t *testing.T, cluster *testcluster.Cluster) *lateClient {
+func newLateClient(t *testing.T, cluster *testcluster.Cluster, edits ...func(*Config)) *lateClient {
 	c, cfg := &lateClient{unary: map[string]int{}}, cluster.ClientConfig()
 	cfg.Stream = StreamOn
 	cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(c.invoke), grpc.WithChainStreamInterceptor(c.open))
+	for _, edit := range edits {
+		edit(&cfg)
+	}
 	var err error
 	if c.Client, err = Dial(cfg); err != nil {
 		t.Fatal(err)
@@ -113,10 +116,64 @@ func TestOverloadDrivesNoClientToUnaryAcquires(t *testing.T) {
 	}
 }
 
+func TestNewClientThatKnowsOnlyAFollowerGetsTheLeadersStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3, testcluster.WithGRPC())
+		follower := (cluster.Leader() + 1) % 3
+		c := newLateClient(t, cluster, func(cfg *Config) { cfg.Endpoints = cfg.Endpoints[follower : follower+1] })
+		c.late.Store(int64(600 * time.Millisecond))
+		if c.load(t, 120, time.Second/30); c.count("Acquire") > 3 {
+			t.Errorf("%d unary acquires", c.count("Acquire"))
+		}
+	})
+}
+
+func TestNewClientOnASlowLinkIsServed(t *testing.T) {
+	for _, every := range []time.Duration{0, 20 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newLateClient(t, testcluster.New(t, 3, testcluster.WithGRPC()))
+			c.late.Store(int64(200 * time.Millisecond))
+			if served := c.load(t, 8, every); served != 8 {
+				t.Errorf("%d of 8 calls were served, one every %v", served, every)
+			}
+		})
+	}
+}
+
+func TestBurstOfANewClientTakesOneRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLateClient(t, testcluster.New(t, 3, testcluster.WithGRPC()))
+		c.late.Store(int64(300 * time.Millisecond))
+		if served := c.load(t, 8, 0); served != 8 {
+			t.Errorf("%d of 8 calls were served", served)
+		}
+	})
+}
+
+// The followers still name the leader that hangs, and the first call is lost there.
+func TestGreetingDoesNotHoldCallsForALeaderThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3, testcluster.WithGRPC())
+		c := newLateClient(t, cluster)
+		c.late.Store(int64(time.Hour))
+		var first sync.WaitGroup
+		defer first.Wait()
+		first.Go(func() { c.load(t, 1, 0) })
+		time.Sleep(time.Second / 30)
+		c.late.Store(0)
+		cluster.Pause(cluster.Leader())
+		if served := c.load(t, 60, time.Second/30); served < 45 {
+			t.Errorf("%d of 60 calls were served", served)
+		}
+	})
+}
+
 func TestLoneCallerOfANewClientDoesNotWaitForTheStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = 100 * time.Millisecond
 		c := newLateClient(t, testcluster.New(t, 3, testcluster.WithGRPC()))
+		c.late.Store(int64(time.Hour))
+		c.load(t, 1, 0) // a call without an answer changes nothing
 		c.late.Store(int64(roundTrip))
 		for _, lock := range []string{"a", "b"} {
 			begun := time.Now()
@@ -136,7 +193,7 @@ func TestBurstOfANewClientIsServedBesideAFailedMember(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				c := newLateClient(t, cluster)
 				c.late.Store(int64(time.Millisecond))
-				if served := c.load(t, 30, 0); served < 29 { // the first call does not wait, and may go to that member
+				if served := c.load(t, 30, time.Second/30); served < 29 { // the first call does not wait, and may go to that member
 					t.Errorf("member %d %s: %d of 30 calls were served", member, name, served)
 				}
 			})

@@ -3,13 +3,13 @@
 package walstore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,6 +20,7 @@ import (
 func KeepOwner(dir string) (finish func() (warning string)) {
 	dir = filepath.Clean(dir) // as openDir does
 	self, before := uint32(os.Geteuid()), callersFiles(dir)
+	since := time.Now().Add(-time.Minute) // a file server has its own clock
 	var owner unix.Stat_t
 	fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err == nil {
@@ -38,7 +39,7 @@ func KeepOwner(dir string) (finish func() (warning string)) {
 			}
 			return fmt.Sprintf("WARNING: the files in %q belong to root. If the member runs as another user, first give it that directory with chown -R.\n", dir)
 		}
-		left = slices.DeleteFunc(left, func(name string) bool { return !slices.Contains(before, name) && give(fd, name, &owner) == nil })
+		left = slices.DeleteFunc(left, func(name string) bool { return !slices.Contains(before, name) && give(fd, name, &owner, since) == nil })
 		if len(left) == 0 {
 			return ""
 		}
@@ -65,8 +66,9 @@ func callersFiles(dir string) []string {
 }
 
 // give changes the owner of a file below the directory dir. The other user may replace any name
-// meanwhile, so give follows no symbolic link, and refuses a file that has a second name.
-func give(dir int, name string, owner *unix.Stat_t) error {
+// meanwhile, so give follows no symbolic link, and refuses a file that has a second name, or that
+// this process's user has not written since a time: it may have been moved here.
+func give(dir int, name string, owner *unix.Stat_t, since time.Time) error {
 	first, rest, nested := strings.Cut(name, "/")
 	fd, err := unix.Openat(dir, first, unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -74,11 +76,16 @@ func give(dir int, name string, owner *unix.Stat_t) error {
 	}
 	defer func() { _ = unix.Close(fd) }() // nothing was written
 	if nested {
-		return give(fd, rest, owner)
+		return give(fd, rest, owner, since)
 	}
 	var file unix.Stat_t
-	if err := unix.Fstat(fd, &file); err != nil || file.Nlink > 1 && file.Mode&unix.S_IFMT != unix.S_IFDIR {
-		return cmp.Or(err, errors.New("the file has a second name"))
+	switch err := unix.Fstat(fd, &file); {
+	case err != nil:
+		return err
+	case file.Nlink > 1 && file.Mode&unix.S_IFMT != unix.S_IFDIR:
+		return errors.New("the file has a second name")
+	case int(file.Uid) != os.Geteuid() || time.Unix(file.Mtim.Unix()).Before(since):
+		return errors.New("the command has not made the file")
 	}
 	return errors.Join(unix.Fchown(fd, int(owner.Uid), int(owner.Gid)), unix.Fsync(fd))
 }

@@ -56,14 +56,23 @@ func testReleasedJob(t *testing.T, file string) {
 	}
 }
 
-func TestStoredSkipOfAPauseIsReadWhole(t *testing.T) {
-	m := map[string]string{
-		"version": "1", "id": "PPPPPPPPPP", "serial": "3", "paused": "false", "time": "1970-01-01T00:01:10Z", "skipped": "1970-01-01T00:01:00.5Z",
-	}
+// The name of a key is its version, so these texts must never change.
+func TestSkipsOfVersion1AreReadAndWrittenWhole(t *testing.T) {
+	var locks map[string]map[string]string
+	released.RoundTrip(t, "testdata/skips-version1.json", &locks)
 	var job Job
-	err := job.Add(&client.LockInfo{LockID: NewControlLock("report", Pause), Metadata: m})
-	if c := job.Control(Pause); err != nil || !maps.Equal(c.Metadata(), m) || !c.Skipped.Equal(time.UnixMilli(60_500)) {
-		t.Errorf("control %+v, error %v", c, err)
+	for name, metadata := range locks {
+		if err := job.Add(&client.LockInfo{LockID: name, Metadata: metadata}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	at := func(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
+	if r := job.Record(); !maps.Equal(r.Metadata(), locks[r.Lock]) || !r.Doubled || r.Skips != (Skips{45, at(60_000), at(119_000)}) ||
+		r.Rival != (Rival{"0,30 * * * * (UTC)", at(120_000), 3600500 * time.Millisecond}) {
+		t.Errorf("the record %+v is written as %v", r, r.Metadata())
+	}
+	if c := job.Control(Pause); !maps.Equal(c.Metadata(), locks[c.Lock]) || !c.Skipped.Equal(at(60_500)) {
+		t.Errorf("the pause %+v is written as %v", c, c.Metadata())
 	}
 }
 

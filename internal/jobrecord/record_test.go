@@ -88,15 +88,8 @@ func TestOrderOfRecords(t *testing.T) {
 	}
 }
 
-func TestStoredSkipsAndRivalAreReadWhole(t *testing.T) {
+func TestBadSkipsAndRivalStopNoJob(t *testing.T) {
 	m := maps.Clone(stored)
-	maps.Copy(m, map[string]string{"skips": "45 60 119", "rival": "120 3600500,0,30 * * * * (UTC)", "doubled": "true"})
-	r, err := Parse(&client.LockInfo{Metadata: m})
-	at := func(second int64) time.Time { return time.Unix(second, 0).UTC() }
-	if err != nil || !maps.Equal(r.Metadata(), m) || !r.Doubled || r.Skips != (Skips{45, at(60), at(119)}) ||
-		r.Rival != (Rival{"0,30 * * * * (UTC)", at(120), 3600500 * time.Millisecond}) {
-		t.Errorf("record %+v, error %v", r, err)
-	}
 	for _, bad := range []string{"x,y", "1", "-1 0 0", "1 999999999999999 0"} {
 		m["skips"], m["rival"] = bad, bad
 		if r, err := Parse(&client.LockInfo{Metadata: m}); err != nil || r.Skips != (Skips{}) || r.Rival != (Rival{}) {

@@ -400,6 +400,7 @@ func TestLongJobsInABrowser(t *testing.T) {
 		_ = schedule.Run(t.Context(), c.locks, "report", "@every 1s", func(ctx context.Context, _ time.Time, _ int64) error {
 			switch runs++; runs {
 			case 1:
+				time.Sleep(2 * time.Second) // it overruns, so a due time is skipped
 			case 2:
 				return errors.New("<b>no disk</b>")
 			default:
@@ -412,6 +413,7 @@ func TestLongJobsInABrowser(t *testing.T) {
 	b.call("Page.navigate", object{"url": "http://" + c.http["n2"]}, nil)
 	for class, want := range map[string]string{
 		"name": "report", "schedule": "@every 1s", "holder": "web-1", "next": ":", "success": ":", "error": "<b>no disk</b>", "overdue": "overdue by",
+		"skipped": " skipped, last ",
 	} {
 		b.await("#jobs ."+class, want)
 	}

@@ -42,7 +42,7 @@ func TestRestoreListsDueJobsAndTheyCanBeSkippedInThePause(t *testing.T) {
 		t.Errorf("restore says:\n%s", out)
 	}
 	f := &fleet{t: t, members: []*embed.Member{start(restored)}}
-	f.ends("job resume missed --skip-missed", 0, "")
+	wantRun(t, 0, "", "job", "resume", "missed", "--skip-missed", "--endpoints", f.endpoints())
 	res, err := f.members[0].Client().GetLocks(t.Context(), &client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: jobrecord.ControlPattern("missed")}})
 	if noError(t, err); len(res.Locks) != 1 || res.Locks[0].Metadata["skipped"] == "" {
 		t.Errorf("the controls are %+v", res.Locks)

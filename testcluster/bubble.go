@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"fmt"
+	"reflect"
 	"regexp"
 	"runtime"
 	"runtime/debug"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 const (
@@ -93,7 +96,7 @@ func causeOfStall(awake []bubbled) string {
 		return slices.ContainsFunc(awake, func(g bubbled) bool { return regexp.MustCompile(pattern).MatchString(g.text) })
 	}
 	switch {
-	case some(`testcluster\.\(\*sql`):
+	case some(regexp.QuoteMeta(reflect.TypeFor[sqldriver.Pool]().PkgPath())):
 		return "a SQL call is blocked in the database. Commit or roll back open transactions on any sql.DB that was not opened with Process.OpenDB"
 	case some(`\[(IO wait|syscall)`):
 		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.Listener and Process.Dial"

@@ -4,13 +4,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 // exploration is one call of Explore.
 type exploration struct {
 	cfg      exploreConfig
 	test     func(*testing.T, *Scenario)
-	real     *realTime
+	real     *sqldriver.RealTime
 	callers  siteCache
 	baseline baseline
 	total    *coverage

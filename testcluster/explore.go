@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 // Explore looks for locking bugs in a service. It calls test once for each seed, in a subtest
@@ -45,8 +47,8 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	case inBubble():
 		t.Fatal("testcluster: call Explore outside of synctest.Test: it makes a bubble for each seed")
 	}
-	e := &exploration{cfg: cfg, test: test, real: startRealTime(), total: newCoverage()}
-	defer e.real.stop()
+	e := &exploration{cfg: cfg, test: test, real: sqldriver.StartRealTime(), total: newCoverage()}
+	defer e.real.Stop()
 	for i := range uint64(cfg.seeds) {
 		seed := cfg.firstSeed + i
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { e.exploreSeed(t, seed) }) {

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 const (
@@ -36,7 +38,7 @@ type Scenario struct {
 	*trial
 	t        *testing.T
 	cluster  *Cluster
-	sessions sqlSessions
+	sessions *sqldriver.Sessions
 	network  httpNetwork
 	outside  *httpHost // the test's own
 
@@ -66,7 +68,7 @@ type Scenario struct {
 
 func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 	s := &Scenario{exploration: e, trial: tr, t: t, holders: map[string]holding{}, worked: map[site]time.Time{}, sites: []site{{}}, covered: e.total}
-	s.sessions = sqlSessions{real: e.real, unlocked: make(chan struct{})}
+	s.sessions = sqldriver.NewSessions(e.real)
 	if tr.kind != randomTrial {
 		s.covered = newCoverage()
 	}
@@ -255,7 +257,7 @@ func (s *Scenario) stopProcesses() {
 		p.service.cancel()
 	}
 	s.exits.Wait()
-	s.sessions.closing.Wait()
+	s.sessions.Wait()
 }
 
 // clusterTB shows a cluster only its own failures. So the members' log does not bury the timeline

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"database/sql"
 	"fmt"
 	"path"
 	"reflect"
@@ -9,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 const modulePath = "github.com/raftlock/raftlock/"
@@ -57,7 +61,7 @@ func (c *siteCache) here(operation string) site {
 }
 
 func siteOf(operation string, frames []runtime.Frame) site {
-	s := site{name: operation, minor: isMinor(operation, frames)}
+	s := site{name: operation, minor: operation == sqldriver.Begin || operation != "" && madeByFence(frames)}
 	if operation == "" {
 		frames = withoutHook(frames)
 		_, s.name, _ = strings.Cut(path.Base(frames[0].Function), ".")
@@ -71,11 +75,18 @@ func siteOf(operation string, frames []runtime.Frame) site {
 	return s
 }
 
-func isMinor(operation string, frames []runtime.Frame) bool {
-	below := frames[:max(slices.IndexFunc(frames, inService), 0)]
-	return operation == sqlBegin || slices.ContainsFunc(below, func(f runtime.Frame) bool {
-		return strings.HasPrefix(f.Function, modulePath+"fence.") && (operation != sqlCommit || strings.Contains(f.Function, "storeToken"))
-	})
+// madeByFence reports whether package fence is the caller of database/sql.
+func madeByFence(frames []runtime.Frame) bool {
+	for i := 1; i < len(frames); i++ {
+		if inPackageOf[sql.DB](frames[i-1].Function) && !inPackageOf[sql.DB](frames[i].Function) {
+			return inPackageOf[fence.DB](frames[i].Function)
+		}
+	}
+	return false
+}
+
+func inPackageOf[T any](function string) bool {
+	return strings.HasPrefix(function, reflect.TypeFor[T]().PkgPath()+".")
 }
 
 // withoutHook is for a Step in a hook, which the service reaches through a library. It drops the

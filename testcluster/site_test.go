@@ -3,6 +3,8 @@ package testcluster
 import (
 	"runtime"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 func TestSiteNamesTheService(t *testing.T) {
@@ -17,7 +19,7 @@ func TestSiteNamesTheService(t *testing.T) {
 		"save (store.go:3, from main.go:5)":      siteOf("", []runtime.Frame{store, ours, serve}),
 		"Set (store.go:3, from main.go:5)":       siteOf("", []runtime.Frame{hook, library, library, store, ours, serve}),
 		"hook (hook_test.go:1, from store.go:3)": siteOf("", []runtime.Frame{hook, hook, library, store}),
-		"Exec (store.go:3)":                      siteOf(sqlExec, []runtime.Frame{ours, library, store}),
+		"Exec (store.go:3)":                      siteOf(sqldriver.Exec, []runtime.Frame{ours, library, store}),
 	} {
 		if got.String() != want {
 			t.Errorf("got %v, want %s", got, want)

@@ -3,9 +3,10 @@ package testcluster
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"fmt"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 // OpenDB is like [sql.Open], and returns a pool that belongs to the process. Each statement, and
@@ -19,52 +20,47 @@ import (
 // Results are read into memory at once. The driver does not get the caller's context, and
 // [sql.Conn.Raw] does not expose its connection. Use a transaction from one goroutine at a time.
 func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
-	s, c := p.scenario, &sqlConnector{process: p}
+	s := p.scenario
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.dead() {
 		return nil, errDead
 	}
-	var err error
-	<-s.real.start(func() { c.pool, err = sql.Open(driverName, dataSource) })
+	pool, err := s.sessions.Open(sqldriver.Process{
+		Life:       p.host.life,
+		NewStepper: func() sqldriver.Stepper { return &sqlStepper{process: p} },
+		Backoff:    func() { p.delay(stepLatency) },
+	}, driverName, dataSource)
 	if err != nil {
 		return nil, fmt.Errorf("testcluster: open the database: %w", err)
 	}
-	c.pool.SetMaxIdleConns(0) // the outer pool keeps them
-	db := sql.OpenDB(c)
+	db := sql.OpenDB(pool)
 	s.exits.Go(func() {
 		<-p.host.life.Done()
 		time.Sleep(deliveryTime) // a kill after a step lets its statement through
-		s.sessions.closeAll(p)
+		pool.Disconnect()
 		<-p.exited
 		_ = db.Close() // its connections return no error
-		<-s.real.start(func() { _ = c.pool.Close() })
+		pool.Shutdown()
 	})
 	return db, nil
 }
 
-// sqlConnector is a driver on top of a second pool, which lives outside of the bubble. So
-// database/sql deals with the optional interfaces of the real driver.
-type sqlConnector struct {
+// sqlStepper makes steps of the operations of one connection.
+type sqlStepper struct {
 	process *Process
-	pool    *sql.DB
+	worked  bool // the service has made a statement since the last Begin
 }
 
-func (c *sqlConnector) Driver() driver.Driver { return c.pool.Driver() }
-
-func (c *sqlConnector) Connect(ctx context.Context) (driver.Conn, error) {
-	conn := &sqlConn{sqlSession: c.process.scenario.sessions.open(c.process), txContext: context.Background()}
-	err := errDead
-	if !c.process.dead() {
-		err = conn.call(ctx, func() (err error) {
-			conn.conn, err = c.pool.Conn(context.Background())
-			return err
-		})
+func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, run func() error) error {
+	p := c.process
+	where := p.scenario.callers.here(op.Name)
+	if op.Name == sqldriver.Commit && c.worked {
+		where.minor = false // fence.DB commits the service's work, and not only a token
 	}
-	if err != nil {
-		conn.close()
-		c.process.delay(stepLatency) // a retry loop must let virtual time pass
-		return nil, err
+	c.worked = op.Name != sqldriver.Begin && (c.worked || !where.minor)
+	if _, err := p.step(ctx, abort, where); err != nil {
+		return err
 	}
-	return conn, nil
+	return run()
 }

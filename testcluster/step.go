@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 	deliveryTime = 100 * time.Microsecond
 )
 
-var errDead = errors.New("testcluster: this process was killed, or has exited")
+var errDead = sqldriver.ErrDead
 
 // Step marks an operation at which [Explore] may inject a fault. Call it first in each method of a
 // fake store, before the method locks a mutex, or in a hook of a real store's client. For SQL, use

@@ -1,4 +1,4 @@
-package testcluster
+package sqldriver
 
 import (
 	"bytes"
@@ -8,18 +8,18 @@ import (
 	"errors"
 )
 
-// sqlStmt is a statement of a sqlConn. Outside of the transaction that has prepared it, it is sent as text.
-type sqlStmt struct {
-	conn       *sqlConn
+// stmt is a statement of a conn. Outside of the transaction that has prepared it, it is sent as text.
+type stmt struct {
+	conn       *conn
 	query      string
 	prepared   *sql.Stmt
-	preparedBy sqlRunner
+	preparedBy runner
 }
 
-func (s *sqlStmt) ExecContext(ctx context.Context, named []driver.NamedValue) (driver.Result, error) {
+func (s *stmt) ExecContext(ctx context.Context, named []driver.NamedValue) (driver.Result, error) {
 	args := argumentsOf(named)
-	var copied sqlResult
-	err := s.conn.step(ctx, sqlExec, s.query, func() (err error) {
+	var copied copiedResult
+	err := s.conn.step(ctx, Exec, s.query, func() (err error) {
 		var result sql.Result
 		if runner := s.conn.runner(); runner == s.preparedBy {
 			result, err = s.prepared.Exec(args...)
@@ -38,10 +38,10 @@ func (s *sqlStmt) ExecContext(ctx context.Context, named []driver.NamedValue) (d
 	return copied, nil
 }
 
-func (s *sqlStmt) QueryContext(ctx context.Context, named []driver.NamedValue) (driver.Rows, error) {
+func (s *stmt) QueryContext(ctx context.Context, named []driver.NamedValue) (driver.Rows, error) {
 	args := argumentsOf(named)
-	var copied sqlRows
-	err := s.conn.step(ctx, sqlQuery, s.query, func() (err error) {
+	var copied memoryRows
+	err := s.conn.step(ctx, Query, s.query, func() (err error) {
 		var rows *sql.Rows
 		if runner := s.conn.runner(); runner == s.preparedBy {
 			rows, err = s.prepared.Query(args...)
@@ -59,12 +59,12 @@ func (s *sqlStmt) QueryContext(ctx context.Context, named []driver.NamedValue) (
 	return &copied, nil
 }
 
-func (s *sqlStmt) NumInput() int { return -1 }
-func (s *sqlStmt) Close() error  { return s.conn.callNow(s.prepared.Close) }
+func (s *stmt) NumInput() int { return -1 }
+func (s *stmt) Close() error  { return s.conn.callNow(s.prepared.Close) }
 
 // database/sql calls neither Exec nor Query of a statement that takes contexts.
-func (s *sqlStmt) Exec([]driver.Value) (driver.Result, error) { return nil, errors.ErrUnsupported }
-func (s *sqlStmt) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }
+func (s *stmt) Exec([]driver.Value) (driver.Result, error) { return nil, errors.ErrUnsupported }
+func (s *stmt) Query([]driver.Value) (driver.Rows, error)  { return nil, errors.ErrUnsupported }
 
 func argumentsOf(named []driver.NamedValue) (args []any) {
 	for _, arg := range named {
@@ -76,10 +76,10 @@ func argumentsOf(named []driver.NamedValue) (args []any) {
 	return args
 }
 
-type sqlResult struct {
+type copiedResult struct {
 	id, rows       int64
 	idErr, rowsErr error
 }
 
-func (r sqlResult) LastInsertId() (int64, error) { return r.id, r.idErr }
-func (r sqlResult) RowsAffected() (int64, error) { return r.rows, r.rowsErr }
+func (r copiedResult) LastInsertId() (int64, error) { return r.id, r.idErr }
+func (r copiedResult) RowsAffected() (int64, error) { return r.rows, r.rowsErr }

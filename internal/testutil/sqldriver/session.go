@@ -1,4 +1,4 @@
-package testcluster
+package sqldriver
 
 import (
 	"context"
@@ -20,20 +20,20 @@ const (
 	firstRecheck, lastRecheck = 5 * time.Millisecond, 4 * time.Second
 )
 
-// sqlSessions are the database connections of a scenario's processes.
-type sqlSessions struct {
-	real    *realTime
+// Sessions are the database connections of a scenario's processes.
+type Sessions struct {
+	real    *RealTime
 	closing sync.WaitGroup
 
 	mu       sync.Mutex
-	all      []*sqlSession
+	all      []*session
 	unlocked chan struct{} // closed and replaced when a session may have released locks
 }
 
-// sqlSession is a connection whose calls run in real time, one after the other.
-type sqlSession struct {
-	group   *sqlSessions
-	process *Process
+// session is a connection whose calls run in real time, one after the other.
+type session struct {
+	group *Sessions
+	pool  *Pool
 
 	// Only the calls use these.
 	conn *sql.Conn
@@ -45,27 +45,37 @@ type sqlSession struct {
 	closed   bool
 }
 
-func (g *sqlSessions) open(p *Process) *sqlSession {
+// NewSessions is called in the bubble.
+func NewSessions(real *RealTime) *Sessions {
+	return &Sessions{real: real, unlocked: make(chan struct{})}
+}
+
+// Wait returns when the closed connections have disconnected.
+func (g *Sessions) Wait() { g.closing.Wait() }
+
+func (g *Sessions) open(p *Pool) *session {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	s := &sqlSession{group: g, process: p}
+	s := &session{group: g, pool: p}
 	g.all = append(g.all, s)
 	return s
 }
 
-func (g *sqlSessions) closeAll(p *Process) {
+// Disconnect rolls back and closes the connections of the pool.
+func (p *Pool) Disconnect() {
+	g := p.sessions
 	g.mu.Lock()
 	all := slices.Clone(g.all)
 	g.mu.Unlock()
 	for _, s := range all {
-		if s.process == p {
+		if s.pool == p {
 			s.close()
 		}
 	}
 }
 
 // start begins a call. It returns driver.ErrBadConn if the session is closed.
-func (s *sqlSession) start(call func()) (done <-chan struct{}, _ error) {
+func (s *session) start(call func()) (done <-chan struct{}, _ error) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	if s.closed {
@@ -76,7 +86,7 @@ func (s *sqlSession) start(call func()) (done <-chan struct{}, _ error) {
 }
 
 // await waits for a call. Only while that is blocked does virtual time pass, and do the contexts count.
-func (s *sqlSession) await(statement, tx, life context.Context, done <-chan struct{}) error {
+func (s *session) await(statement, tx, life context.Context, done <-chan struct{}) error {
 	for limit, pause := blockedAfter, firstRecheck; !s.group.real.await(done, limit); limit = recheckFor {
 		unlocked := s.blocker()
 		if unlocked == nil {
@@ -91,14 +101,14 @@ func (s *sqlSession) await(statement, tx, life context.Context, done <-chan stru
 		case <-tx.Done():
 			return tx.Err()
 		case <-life.Done():
-			return errDead
+			return ErrDead
 		}
 	}
 	return nil
 }
 
 // blocker returns nil unless another session may hold locks until virtual time has passed.
-func (s *sqlSession) blocker() (unlocked <-chan struct{}) {
+func (s *session) blocker() (unlocked <-chan struct{}) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	for _, other := range s.group.all {
@@ -109,14 +119,14 @@ func (s *sqlSession) blocker() (unlocked <-chan struct{}) {
 	return nil
 }
 
-func (s *sqlSession) mayLock() {
+func (s *session) mayLock() {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	s.locking = true
 }
 
 // noteUnlock has the blocked calls look again.
-func (s *sqlSession) noteUnlock(stillLocking bool) {
+func (s *session) noteUnlock(stillLocking bool) {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	s.locking = stillLocking
@@ -124,14 +134,14 @@ func (s *sqlSession) noteUnlock(stillLocking bool) {
 	s.group.unlocked = make(chan struct{})
 }
 
-func (s *sqlSession) isOpen() bool {
+func (s *session) isOpen() bool {
 	s.group.mu.Lock()
 	defer s.group.mu.Unlock()
 	return !s.closed
 }
 
 // close rolls back and disconnects in the background, after the last call. It may be called again.
-func (s *sqlSession) close() {
+func (s *session) close() {
 	g := s.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -147,12 +157,12 @@ func (s *sqlSession) close() {
 		s.noteUnlock(false)
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		g.all = slices.DeleteFunc(g.all, func(other *sqlSession) bool { return other == s })
+		g.all = slices.DeleteFunc(g.all, func(other *session) bool { return other == s })
 	})
 }
 
 // disconnect ignores errors, because the connection may be broken already.
-func (s *sqlSession) disconnect() {
+func (s *session) disconnect() {
 	if s.tx != nil {
 		_ = s.tx.Rollback()
 	}

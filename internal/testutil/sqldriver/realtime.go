@@ -1,13 +1,13 @@
-package testcluster
+package sqldriver
 
 import (
 	"sync"
 	"time"
 )
 
-// realTime runs functions outside of a bubble for callers inside it. There they can wait for a
+// RealTime runs functions outside of a bubble for callers inside it. There they can wait for a
 // socket while virtual time passes. They must not touch a channel, timer or context of the bubble.
-type realTime struct {
+type RealTime struct {
 	idle    chan realTask
 	stopped chan struct{}
 	workers sync.WaitGroup
@@ -19,19 +19,20 @@ type realTask struct {
 	done chan struct{}
 }
 
-// startRealTime and stop are called outside of a bubble.
-func startRealTime() *realTime {
-	r := &realTime{idle: make(chan realTask), stopped: make(chan struct{})}
+// StartRealTime is called outside of a bubble.
+func StartRealTime() *RealTime {
+	r := &RealTime{idle: make(chan realTask), stopped: make(chan struct{})}
 	r.workers.Go(r.offer)
 	return r
 }
 
-func (r *realTime) stop() {
+// Stop waits for the running functions. It is called outside of a bubble.
+func (r *RealTime) Stop() {
 	close(r.stopped)
 	r.workers.Wait()
 }
 
-func (r *realTime) offer() {
+func (r *RealTime) offer() {
 	task := realTask{make(chan func(), 1), make(chan struct{})}
 	defer close(task.done)
 	select {
@@ -43,14 +44,14 @@ func (r *realTime) offer() {
 }
 
 // start calls work in the background. Virtual time stands still while somebody waits for done.
-func (r *realTime) start(work func()) (done <-chan struct{}) {
+func (r *RealTime) start(work func()) (done <-chan struct{}) {
 	task := <-r.idle
 	task.work <- work
 	return task.done
 }
 
 // await reports whether a result of start is closed within a real duration.
-func (r *realTime) await(done <-chan struct{}, limit time.Duration) (closed bool) {
+func (r *RealTime) await(done <-chan struct{}, limit time.Duration) (closed bool) {
 	<-r.start(func() {
 		select {
 		case <-done:

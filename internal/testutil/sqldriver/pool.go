@@ -1,0 +1,78 @@
+// Package sqldriver is the database/sql driver of testcluster.Process.OpenDB. Its callers are in a
+// synctest bubble, and it runs their statements on a real driver outside of it.
+package sqldriver
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+)
+
+// ErrDead is returned after the end of a process.
+var ErrDead = errors.New("testcluster: this process was killed, or has exited")
+
+// The names of operations.
+const Begin, Exec, Query, Commit = "Begin", "Exec", "Query", "Commit"
+
+// Operation is a request to the database.
+type Operation struct {
+	Name string
+	SQL  string // empty for Begin and Commit
+}
+
+// A Stepper decides when the operations of one connection happen.
+type Stepper interface {
+	// Step calls run at most once. It must return as soon as abort ends.
+	Step(ctx, abort context.Context, op Operation, run func() error) error
+}
+
+// Process is the owner of a pool.
+type Process struct {
+	Life       context.Context
+	NewStepper func() Stepper
+	Backoff    func() // after a failure to connect, because a retry loop must let virtual time pass
+}
+
+// Pool is a connector on top of a second pool, which lives outside of the bubble. So
+// database/sql deals with the optional interfaces of the real driver.
+type Pool struct {
+	process  Process
+	sessions *Sessions
+	real     *sql.DB
+}
+
+// Open is like sql.Open. The caller must call Disconnect, and then Shutdown.
+func (g *Sessions) Open(p Process, driverName, dataSource string) (_ *Pool, err error) {
+	pool := &Pool{process: p, sessions: g}
+	<-g.real.start(func() { pool.real, err = sql.Open(driverName, dataSource) })
+	if err != nil {
+		return nil, err
+	}
+	pool.real.SetMaxIdleConns(0) // the outer pool keeps them
+	return pool, nil
+}
+
+// Shutdown closes the real pool.
+func (p *Pool) Shutdown() { <-p.sessions.real.start(func() { _ = p.real.Close() }) }
+
+// Driver implements driver.Connector.
+func (p *Pool) Driver() driver.Driver { return p.real.Driver() }
+
+// Connect implements driver.Connector.
+func (p *Pool) Connect(ctx context.Context) (driver.Conn, error) {
+	c := &conn{session: p.sessions.open(p), stepper: p.process.NewStepper(), txContext: context.Background()}
+	err := ErrDead
+	if p.process.Life.Err() == nil {
+		err = c.call(ctx, func() (err error) {
+			c.conn, err = p.real.Conn(context.Background())
+			return err
+		})
+	}
+	if err != nil {
+		c.close()
+		p.process.Backoff()
+		return nil, err
+	}
+	return c, nil
+}

@@ -77,11 +77,10 @@ func watchForStall(test string, inside func() []bubbled, pulse *pulse, interval 
 			lastBeat, looks = beat, 0
 		}
 		all := inside()
-		now := stacks(stalledByMutex(all))
+		waiting := stalledByMutex(all)
+		now := stacks(waiting)
 		if now != "" && last == [2]string{now, now} {
-			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while a goroutine waits for a sync.Mutex. "+
-				"Hold no mutex during Step, a SQL statement, a lock call or a sleep: use a channel with one slot there. "+
-				"Use a sql.Tx from one goroutine at a time.\n\n%s", test, now))
+			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n\n%s", test, causeOfMutexWait(waiting), now))
 		}
 		last = [2]string{last[1], now}
 		if looks >= setupLooks || looks >= runLooks && running {
@@ -91,10 +90,29 @@ func watchForStall(test string, inside func() []bubbled, pulse *pulse, interval 
 	}
 }
 
-func causeOfStall(awake []bubbled) string {
-	some := func(pattern string) bool {
-		return slices.ContainsFunc(awake, func(g bubbled) bool { return regexp.MustCompile(pattern).MatchString(g.text) })
+func matcher(all []bubbled) func(pattern string) bool {
+	return func(pattern string) bool {
+		return slices.ContainsFunc(all, func(g bubbled) bool { return regexp.MustCompile(pattern).MatchString(g.text) })
 	}
+}
+
+// causeOfMutexWait looks at the caller of the mutex, which may be hidden in the standard library.
+func causeOfMutexWait(waiting []bubbled) string {
+	const lockedBy = `\A.*\n((internal/)?sync\.(runtime_|\(\*(RW)?Mutex\)).*\n.*\n)+`
+	switch some := matcher(waiting); {
+	case some(lockedBy + `sync\.\(\*Once\)`):
+		return "a goroutine waits for a sync.Once, sync.OnceFunc or sync.OnceValue, whose function is in a step, a lock call or a sleep. " +
+			"Their mutex cannot work in virtual time: call the function before you start the goroutines that share it, or use a channel with one slot"
+	case some(lockedBy + `(database/sql\..*\n.*\n)*database/sql\.\(\*Stmt\)\.Close`):
+		return "a goroutine closes a prepared statement that another is using. " +
+			"The mutex of sql.Stmt cannot work in virtual time: wait for its users before you close it, or leave it to the end of the process"
+	}
+	return "a goroutine waits for a sync.Mutex. Hold no mutex during Step, a SQL statement, a lock call or a sleep: use a channel with one slot there. " +
+		"Use a sql.Tx from one goroutine at a time"
+}
+
+func causeOfStall(awake []bubbled) string {
+	some := matcher(awake)
 	switch {
 	case some(regexp.QuoteMeta(reflect.TypeFor[sqldriver.Pool]().PkgPath())):
 		return "a SQL call is blocked in the database. Commit or roll back open transactions on any sql.DB that was not opened with Process.OpenDB"

@@ -71,7 +71,7 @@ func (c *coverage) doubts() (doubts []string) {
 			"which hides a missing token. Pass context.WithoutCancel(ctx) to Step and to the store", c.expired))
 	}
 	if len(c.idleSeeds) > 0 {
-		doubts = append(doubts, fmt.Sprintf("work has stopped after the faults of seed %d, unless it is finished or rare. %s. "+
+		doubts = append(doubts, fmt.Sprintf("work has stopped after the faults of seed %d, or goes on without its lock, unless it is finished or rare. %s. "+
 			"Strict() compares it with a run without faults", c.idleSeeds[0], stoppedCure))
 	}
 	return doubts
@@ -87,6 +87,9 @@ func (s *Scenario) noteJob(req *client.AcquireRequest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	name := jobrecord.JobOf(req.LockID)
+	if _, known := s.baseline.due[name]; !known && s.kind == baselineTrial && len(job.Records) > 0 {
+		s.baseline.due[name] = job.Records[0].Next
+	}
 	s.covered.jobs[name] = s.covered.jobs[name] || runs && s.phase < recovering
 }
 

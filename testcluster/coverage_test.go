@@ -40,8 +40,13 @@ var gaps = map[string]struct {
 }{
 	"no_step":    {locking(func(context.Context, int64) error { return nil }), "no step took effect.*OpenDB"},
 	"background": {locking(func(context.Context, int64) error { return oneStep(context.Background(), 0) }), "step without a process.*coverage_test.go.*WithoutCancel"},
-	"never_due":  {nightly, `"bill" was never due.*WithStartTime`},
-	"long_TTL":   {locking(oneStep, client.WithTTL(15*time.Minute)), `no pause outlasted the TTL of "a".*WithDuration`},
+	"never_due": {func(ctx context.Context, p *testcluster.Process) error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // too early for the start time that Strict adds
+		defer cancel()
+		_ = nightly(ctx, p)
+		return nil
+	}, `"bill" was never due.*WithStartTime`},
+	"long_TTL": {locking(oneStep, client.WithTTL(15*time.Minute)), `no pause outlasted the TTL of "a".*WithDuration`},
 	"one_term": {func(ctx context.Context, p *testcluster.Process) error {
 		_ = client.Do(ctx, p.Client(), "a", func(ctx context.Context, _ int64) error {
 			return repeat(ctx, func() { _ = testcluster.Step(ctx) })
@@ -67,6 +72,11 @@ func TestGapsWarnAndFailWithStrict(t *testing.T) {
 
 func TestStrictAcceptsWhatOnlyLooksLikeAGap(t *testing.T) {
 	t.Run("nightly job", briefly(nightly, testcluster.Strict(), testcluster.WithStartTime(time.Date(2027, 1, 4, 1, 59, 30, 0, time.UTC))))
+	t.Run("nightly job without a start time", briefly(nightly, testcluster.Strict()))
+	t.Run("a step of leaders and followers", briefly(func(ctx context.Context, p *testcluster.Process) error {
+		go repeat(ctx, func() { _ = testcluster.Step(ctx) })
+		return lead(ctx, p)
+	}, testcluster.Strict()))
 	t.Run("marker and finite work", briefly(func(ctx context.Context, p *testcluster.Process) error {
 		_, _ = client.Once(ctx, p.Client(), "migration", 24*time.Hour, oneStep)
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)

@@ -1,6 +1,8 @@
 package testcluster
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -10,13 +12,16 @@ import (
 
 // exploration is one call of Explore.
 type exploration struct {
-	cfg      exploreConfig
-	test     func(*testing.T, *Scenario)
-	real     *sqldriver.RealTime
-	callers  siteCache
-	baseline baseline
-	total    *coverage
-	seedsRun int
+	cfg     exploreConfig
+	test    func(*testing.T, *Scenario)
+	real    *sqldriver.RealTime
+	callers siteCache
+	total   *coverage
+	turns   *turns
+	// The seeds take the start times of these in turn.
+	baselines []*baseline
+	next      int // the index of the first seed that has not been tried
+	seedsRun  int
 }
 
 type trialKind int
@@ -29,9 +34,11 @@ const (
 
 // trial is one call of the test's function.
 type trial struct {
-	kind   trialKind
-	seed   uint64
-	script []*injection
+	kind     trialKind
+	seed     uint64
+	script   []*injection
+	baseline *baseline
+	extra    bool // Strict has added the seed
 
 	timeline timeline
 	pulse    pulse
@@ -40,20 +47,56 @@ type trial struct {
 	passed   bool
 }
 
-func (e *exploration) exploreSeed(t *testing.T, seed uint64) {
-	trials := []*trial{{kind: baselineTrial, seed: seed}, {kind: randomTrial, seed: seed}}
-	if e.seedsRun > 0 || !e.cfg.strict && e.cfg.start.IsZero() {
-		trials = trials[1:]
+// wantsSeed reports whether the seed with index i gets a subtest. If -run has left out earlier ones,
+// it may select any.
+func (e *exploration) wantsSeed(i int) bool {
+	switch {
+	case i < e.cfg.seeds:
+		return true
+	case !e.cfg.strict || i-e.cfg.seeds >= maxExtraSeeds:
+		return false
 	}
-	for _, tr := range trials {
-		if e.run(t, tr); t.Failed() {
-			e.report(t, tr)
-			return
+	return e.next < i || i < len(e.baselines) || slices.Contains(e.cfg.faults, FaultPause) && slices.ContainsFunc(e.turns.all, (*turn).isOwed)
+}
+
+// exploreUpTo also runs the earlier seeds that -run has left out, because they decide where faults aim.
+func (e *exploration) exploreUpTo(t *testing.T, last int) {
+	for ; e.next <= last && e.wantsSeed(e.next) && !t.Failed(); e.next++ {
+		b := e.baselines[e.next%len(e.baselines)]
+		tr := &trial{seed: e.cfg.firstSeed + uint64(e.next), baseline: b, extra: e.next >= e.cfg.seeds}
+		if !b.observed && (e.cfg.strict || !e.cfg.start.IsZero()) {
+			first := &trial{kind: baselineTrial, seed: tr.seed, baseline: b}
+			b.due = map[string]time.Time{}
+			if !e.try(t, first) {
+				return
+			}
+			b.observed = first.ran
+			if e.cfg.strict && e.next == 0 {
+				e.addStarts(b.due, first.timeline.start)
+			}
 		}
-		if tr.ran && tr.kind == randomTrial {
+		if e.try(t, tr) && tr.ran {
 			e.seedsRun++
 		}
 	}
+}
+
+// addStarts adds a start time for each job that is not due in the runs so far.
+func (e *exploration) addStarts(due map[string]time.Time, start time.Time) {
+	lead := min(30*time.Second, e.cfg.duration/2)
+	for _, at := range slices.SortedFunc(maps.Values(due), time.Time.Compare) {
+		if at.Sub(start) >= e.cfg.duration && at.Year() <= lastYear {
+			start = at.Add(-lead)
+			e.baselines = append(e.baselines, &baseline{start: start})
+		}
+	}
+}
+
+func (e *exploration) try(t *testing.T, tr *trial) (passed bool) {
+	if e.run(t, tr); t.Failed() {
+		e.report(t, tr)
+	}
+	return !t.Failed()
 }
 
 // run uses a goroutine, because synctest.Test ends that of its caller after a failure.
@@ -63,7 +106,7 @@ func (e *exploration) run(t *testing.T, tr *trial) {
 	caller.Go(func() {
 		tr.passed = runBubble(t, &tr.pulse, e.cfg.stallCheck, func(t *testing.T) {
 			t.Cleanup(func() { time.Sleep(stopTimeout) }) // goroutines that only sleep are no leak
-			time.Sleep(time.Until(e.cfg.start))
+			time.Sleep(time.Until(tr.baseline.start))
 			tr.timeline.begin(t.Failed)
 			s := newScenario(t, e, tr)
 			e.test(t, s)
@@ -80,7 +123,11 @@ func (e *exploration) reportGaps(t *testing.T) {
 	if e.seedsRun == 0 {
 		return
 	}
-	failures, warnings := e.total.gaps(e.seedsRun == e.cfg.seeds), e.total.doubts()
+	allSeeds := e.seedsRun >= e.cfg.seeds && !e.wantsSeed(e.next)
+	failures, warnings := e.total.gaps(allSeeds), e.total.doubts()
+	if allSeeds {
+		warnings = append(warnings, e.turns.leftOver()...)
+	}
 	if !e.cfg.strict {
 		failures, warnings = nil, append(failures, warnings...)
 	}

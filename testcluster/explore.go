@@ -32,12 +32,15 @@ import (
 // Call it outside of a synctest bubble: it makes its own.
 func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...ExploreOption) {
 	t.Helper()
-	cfg := exploreConfig{firstSeed: 1, seeds: 30, duration: 3 * time.Minute, faults: allFaults(), stallCheck: stallCheck, reruns: maxReruns}
+	cfg := exploreConfig{firstSeed: 1, seeds: 30, duration: 3 * time.Minute, stallCheck: stallCheck, reruns: maxReruns}
 	for _, opt := range opts {
 		if opt == nil {
 			t.Fatal("testcluster: an option of Explore is nil")
 		}
 		opt(&cfg)
+	}
+	if !cfg.namedFaults {
+		cfg.faults = slices.DeleteFunc(allFaults(), func(f Fault) bool { return f == FaultLostCommit && !cfg.strict })
 	}
 	switch err := cfg.validate(); {
 	case err != nil:
@@ -47,11 +50,11 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	case inBubble():
 		t.Fatal("testcluster: call Explore outside of synctest.Test: it makes a bubble for each seed")
 	}
-	e := &exploration{cfg: cfg, test: test, real: sqldriver.StartRealTime(), total: newCoverage()}
+	e := &exploration{cfg: cfg, test: test, real: sqldriver.StartRealTime(), total: newCoverage(), turns: newTurns()}
+	e.baselines = []*baseline{{start: cfg.start}}
 	defer e.real.Stop()
-	for i := range uint64(cfg.seeds) {
-		seed := cfg.firstSeed + i
-		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { e.exploreSeed(t, seed) }) {
+	for i := 0; e.wantsSeed(i); i++ {
+		if !t.Run(fmt.Sprint("seed=", cfg.firstSeed+uint64(i)), func(t *testing.T) { e.exploreUpTo(t, i) }) {
 			t.FailNow()
 		}
 		if cfg.strict && e.total.stray != (site{}) {
@@ -65,6 +68,8 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 type ExploreOption func(*exploreConfig)
 
 // WithSeeds runs count consecutive seeds, starting at first. The default is seeds 1 to 30.
+// [Strict] may add some. A seed aims at the steps that the earlier ones have struck least, so a
+// subtest that is selected with -run repeats those first.
 func WithSeeds(first uint64, count int) ExploreOption {
 	return func(c *exploreConfig) { c.firstSeed, c.seeds = first, count }
 }
@@ -75,16 +80,18 @@ func WithDuration(d time.Duration) ExploreOption {
 	return func(c *exploreConfig) { c.duration = d }
 }
 
-// WithFaults injects only these kinds of faults. The default is all of them.
+// WithFaults injects only these kinds of faults. The default is all of them, but
+// [FaultLostCommit] only with [Strict].
 func WithFaults(kinds ...Fault) ExploreOption {
-	return func(c *exploreConfig) { c.faults = slices.Clone(kinds) }
+	return func(c *exploreConfig) { c.faults, c.namedFaults = slices.Clone(kinds), true }
 }
 
 // WithStartTime sets the virtual time at which each run begins, in the years 2000 to 2199. The default
 // is midnight UTC on 1 January 2000. To test a nightly job, begin 30 seconds before it is due.
+// [Strict] does that by itself for the jobs of package schedule.
 //
-// Explore then makes a baseline run, as with [Strict], so that faults can target steps that occur
-// only once.
+// Explore then makes a baseline run, as with [Strict], so that even the first seed can target steps
+// that occur only once.
 func WithStartTime(start time.Time) ExploreOption {
 	return func(c *exploreConfig) { c.start = start }
 }
@@ -101,24 +108,31 @@ func WithRestarts() ExploreOption {
 //   - The service called [Step] with a context that belongs to no process.
 //   - A job of package schedule was never due.
 //   - No pause outlasted the TTL of a lock.
-//   - Work that continues in a run without faults has stopped after them.
+//   - Work that continues in a run without faults has stopped after them, or goes on without its lock.
 //
 // To detect the last case, Explore calls the test's function once more before the first seed. In
 // that baseline run, [Scenario.Run] injects no fault, and ends the function as t.SkipNow does.
+//
+// Strict also looks harder. It injects [FaultLostCommit]. It adds up to 60 seeds until a pause has
+// delayed each step, and names the rest in a warning. If a job of package schedule is not due during
+// the faults, some of the seeds begin 30 seconds before it is, after a baseline run of their own.
 func Strict() ExploreOption {
 	return func(c *exploreConfig) { c.strict = true }
 }
 
+const lastYear = 2199
+
 type exploreConfig struct {
-	firstSeed  uint64
-	seeds      int
-	duration   time.Duration
-	faults     []Fault
-	start      time.Time
-	strict     bool
-	restarts   bool
-	stallCheck time.Duration
-	reruns     int
+	firstSeed   uint64
+	seeds       int
+	duration    time.Duration
+	faults      []Fault
+	namedFaults bool
+	start       time.Time
+	strict      bool
+	restarts    bool
+	stallCheck  time.Duration
+	reruns      int
 }
 
 func (c exploreConfig) validate() error {
@@ -129,7 +143,7 @@ func (c exploreConfig) validate() error {
 	if c.duration < time.Second {
 		errs = append(errs, fmt.Errorf("WithDuration: the duration is %v, must be at least 1s", c.duration))
 	}
-	if year := c.start.UTC().Year(); !c.start.IsZero() && (year < 2000 || year > 2199) {
+	if year := c.start.UTC().Year(); !c.start.IsZero() && (year < 2000 || year > lastYear) {
 		errs = append(errs, fmt.Errorf("WithStartTime: the year is %d, must be 2000 to 2199", year))
 	}
 	if len(c.faults) == 0 {

@@ -50,6 +50,12 @@ func TestExploreChild(t *testing.T) {
 	for name, serve := range deadlocks {
 		t.Run(name, briefly(serve))
 	}
+	for name, serve := range zombies {
+		t.Run(name, briefly(serve, testcluster.Strict(), testcluster.WithoutReruns()))
+	}
+	t.Run("elusive_steps", briefly(elusiveSteps(), testcluster.Strict()))
+	t.Run("log_seed", exploring(logSeed, testcluster.WithDuration(time.Second)))
+	t.Run("invariant", exploring(withInvariant(true, new(int)), opts...))
 	t.Run("grpc_bug", exploring(grpcScenario(true), opts...))
 	t.Run("guide_bug", func(t *testing.T) { exploreDeposits(t, depositWithBug) })
 	t.Run("guide_fix", func(t *testing.T) { exploreDeposits(t, depositFixed) })
@@ -231,6 +237,22 @@ var misuses = map[string]struct {
 			runtime.Gosched()
 		}
 	}, testcluster.WithStallCheck(100*time.Millisecond)), "(?s)seed=1 hangs.*without ever waiting.*explore_test.go"},
+	"once": {briefly(func(ctx context.Context, _ *testcluster.Process) error {
+		load := sync.OnceValue(func() error { return testcluster.Step(ctx) })
+		go load()
+		return load()
+	}, testcluster.WithStallCheck(100*time.Millisecond)), "(?s)seed=1 hangs.*sync.OnceValue, whose.*explore_test.go"},
+	"mutex_inside_a_once": {briefly(func(ctx context.Context, _ *testcluster.Process) error {
+		var mu sync.Mutex
+		load := func() error {
+			mu.Lock()
+			defer mu.Unlock()
+			return testcluster.Step(ctx)
+		}
+		go sync.OnceValue(load)()
+		return sync.OnceValue(load)()
+	}, testcluster.WithStallCheck(100*time.Millisecond)), "seed=1 hangs.*waits for a sync.Mutex"},
+	"nil_invariant": {exploring(func(_ *testing.T, s *testcluster.Scenario) { s.Invariant(nil) }), "the function passed to Invariant is nil"},
 	"mutex": {exploring(func(_ *testing.T, s *testcluster.Scenario) {
 		var mu sync.Mutex
 		s.Run(9, func(ctx context.Context, _ *testcluster.Process) error {

@@ -26,10 +26,15 @@ const (
 	// FaultRollingRestart replaces all processes gracefully, one by one. In half of the rollouts,
 	// each new process starts before the old one stops.
 	FaultRollingRestart Fault = "rolling restart"
+	// FaultLostCommit breaks a connection of [Process.OpenDB] just before or just after a commit takes
+	// effect, and the caller cannot tell which. A statement outside a transaction counts as a commit,
+	// unless it begins with SELECT. If the process returns an error afterwards, it is restarted, even
+	// without [WithRestarts].
+	FaultLostCommit Fault = "lost commit"
 )
 
 func allFaults() []Fault {
-	return []Fault{FaultPause, FaultKill, FaultCut, FaultLostAnswers, FaultLeaderCrash, FaultRollingRestart}
+	return []Fault{FaultPause, FaultKill, FaultCut, FaultLostAnswers, FaultLeaderCrash, FaultRollingRestart, FaultLostCommit}
 }
 
 // injection is one fault. The scenario's mutex guards successor and effect.
@@ -61,12 +66,11 @@ type injector struct {
 	name   string
 	source *rand.PCG // of dice
 	dice   *rand.Rand
-	end    time.Time
 }
 
 func (s *Scenario) newInjector(name string) injector {
 	source := diceSource(s.seed, "injector", name)
-	return injector{s, name, source, rand.New(source), time.Now().Add(s.cfg.duration)}
+	return injector{s, name, source, rand.New(source)}
 }
 
 // injectFaults returns when the last fault is healed. It runs two injectors, so that a fault can
@@ -87,19 +91,36 @@ func (s *Scenario) injectFaults() {
 		return
 	}
 	background.Go(func() {
+		second.open(FaultKill)
 		second.sleepUpTo(s.cfg.duration / 2)
 		second.run(local)
 	})
+	first.open(FaultPause)
 	first.run(kinds)
 }
 
+// open begins with work that happens once, such as a migration, until all of it has had this kind of
+// fault. It is over before a shuffled round of faults would get to it.
+func (in injector) open(kind Fault) {
+	if t, ok := in.choose(kind); ok && !t.repeats && t.tries() == 0 && slices.Contains(in.cfg.faults, kind) {
+		if f := (&injection{kind: kind}); in.strikeAtStep(f, t) {
+			in.complete(f)
+		}
+	}
+}
+
 func (in injector) run(kinds []Fault) {
-	for i := 0; len(kinds) > 0 && time.Now().Before(in.end) && !in.t.Failed(); i = (i + 1) % len(kinds) {
+	for i := 0; len(kinds) > 0 && time.Now().Before(in.faultsEnd) && !in.t.Failed(); i = (i + 1) % len(kinds) {
 		if i == 0 {
 			in.dice.Shuffle(len(kinds), func(a, b int) { kinds[a], kinds[b] = kinds[b], kinds[a] })
 		}
 		f := &injection{kind: kinds[i]}
-		if in.dice.IntN(5) > 0 && in.strikeAtStep(f) || in.strikeNow(f) {
+		t, aimed := in.choose(f.kind)
+		switch {
+		case f.kind == FaultLostCommit && !aimed:
+			in.sleepUpTo(time.Second / 10) // without commits, it hardly takes time from the other faults
+			continue
+		case aimed && in.dice.IntN(5) > 0 && in.strikeAtStep(f, t), in.strikeNow(f):
 			in.complete(f)
 		}
 		in.sleepUpTo(10 * time.Second)
@@ -123,7 +144,7 @@ func (in injector) replay() {
 			in.complete(f)
 		}
 	}
-	time.Sleep(time.Until(in.end))
+	time.Sleep(time.Until(in.faultsEnd))
 }
 
 func (in injector) strikeLike(f *injection, old step) bool {
@@ -137,29 +158,32 @@ func (in injector) strikeLike(f *injection, old step) bool {
 
 func (in injector) sleepUpTo(d time.Duration) { time.Sleep(between(in.dice, d/10, d)) }
 
-// strikeAtStep chooses among sites and not among steps, so that a rare step is hit as often as a
-// frequent one. A site that does not come is forgotten until it comes again.
-func (in injector) strikeAtStep(f *injection) bool {
-	in.mu.Lock()
-	sites := slices.Clone(in.sites)
-	in.mu.Unlock()
-	if len(sites) == 0 {
-		return false
-	}
-	target, after, skip := sites[in.dice.IntN(len(sites))], in.dice.IntN(2) == 0, in.dice.IntN(4)
-	struck := in.awaitStep(min(in.cfg.duration/5*2, time.Until(in.end)), func(at step) bool {
-		if at.after != after {
+// patience is how long a fault waits for its step.
+func (in injector) patience() time.Duration {
+	return min(in.cfg.duration/5*2, time.Until(in.faultsEnd))
+}
+
+// strikeAtStep waits for a step of the target's site. One that does not come is absent until it comes again.
+func (in injector) strikeAtStep(f *injection, t target) bool {
+	limit, skip := in.patience(), in.dice.IntN(4)
+	struck := in.awaitStep(limit, func(at step) bool {
+		if at.after != t.after {
 			return false
 		}
 		skip--
-		return (at.site == target || target == site{} && skip < 0) && in.strike(f, at)
+		return (at.site == t.site || t.site == site{} && skip < 0) && in.strike(f, at)
 	})
-	if !struck {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		in.sites = slices.DeleteFunc(in.sites, func(s site) bool { return s == target })
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if struck {
+		t.aimed[t.aim]++
+		return true
 	}
-	return struck
+	in.absent[t.turn] = true
+	if limit >= in.cfg.duration/5 { // the end of the faults has not cut the wait short
+		t.missed++
+	}
+	return false
 }
 
 func (in injector) strikeNow(f *injection) bool {
@@ -173,9 +197,10 @@ func (in injector) strikeNow(f *injection) bool {
 // strike begins a fault, unless the process has one, is stopping, or may be deadlocked. in.mu is held.
 func (in injector) strike(f *injection, at step) bool {
 	p := at.process
-	if p.fault != nil || p.stopping() || in.cycle.Load().includes(p) {
+	if p.fault != nil || p.stopping() || in.cycle.Load().includes(p) || f.kind == FaultLostCommit && !at.commits {
 		return false
 	}
+	clear(p.firstSteps)
 	p.fault, f.at, in.phase = f, at, faulting
 	f.deliver, f.injector, f.begun = make(chan struct{}), in.name, time.Now()
 	if !in.t.Failed() {
@@ -197,6 +222,8 @@ func (in injector) strike(f *injection, at step) bool {
 		p.locks.Cut()
 	case FaultLostAnswers:
 		p.locks.DropAnswers()
+	case FaultLostCommit:
+		p.lostCommit = true
 	}
 	return true
 }

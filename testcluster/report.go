@@ -38,6 +38,9 @@ func (e *exploration) report(t *testing.T, failed *trial) {
 		verdict = "no rerun with fewer faults has failed, so this is the first run"
 	}
 	events := &r.smallest.timeline
+	if len(e.baselines) > 1 {
+		verdict += ". It begins at " + events.start.UTC().Format(time.RFC3339)
+	}
 	t.Logf("testcluster: %s. Its timeline:\n%s\nRepeat it with this command. Add -artifacts to keep the whole timeline.\n%s",
 		verdict, events.summary(), repeatCommand(t.Name()))
 	if err := os.WriteFile(filepath.Join(t.ArtifactDir(), "timeline.txt"), []byte(events.whole()), 0o600); err != nil {
@@ -81,7 +84,7 @@ func (r *reduction) fails(script []*injection) bool {
 		return false
 	}
 	r.reruns++
-	rerun := &trial{kind: replayTrial, seed: r.smallest.seed, script: script}
+	rerun := &trial{kind: replayTrial, seed: r.smallest.seed, script: script, baseline: r.smallest.baseline}
 	if r.run(r.t, rerun); rerun.passed || !rerun.ran {
 		return false
 	}

@@ -31,7 +31,7 @@ const (
 	stopped
 )
 
-// A Scenario is one run of [Explore], with one seed. Call Go, OnRecovered and then Run from the
+// A Scenario is one run of [Explore], with one seed. Call Go, Invariant, OnRecovered and then Run from the
 // test's goroutine. The other methods may be called from any goroutine.
 type Scenario struct {
 	*exploration
@@ -50,30 +50,33 @@ type Scenario struct {
 	ofTest  sync.Map // by goroutine: true for the test's own, false for the first of a process
 	cycle   atomic.Pointer[waitCycle]
 
+	invariants []func() error
+	checking   sync.Mutex // held during them
+
 	mu        sync.Mutex
 	processes []*Process         // all that were ever started
 	holders   map[string]holding // by lock
 	granted   bool
 	grants    []*lockGrant
-	calls     []*lockCall        // those that are under way
-	worked    map[site]time.Time // the last step of a lock holder
+	calls     []*lockCall           // those that are under way
+	worked    map[site]time.Time    // the last step of a lock holder
+	unlocked  map[site]unlockedStep // the last step of another process
 	covered   *coverage
 	phase     phase
-	ttl       time.Duration // the longest that the service uses
-	sites     []site        // where faults can expect a step
+	ttl       time.Duration  // the longest that the service uses
+	absent    map[*turn]bool // faults cannot expect these steps to come
+	faultsEnd time.Time
 	traps     []*trap
 	faults    int       // those that last now, except rolling restarts
 	recovered time.Time // when the healed faults no longer block a lock
 }
 
 func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
-	s := &Scenario{exploration: e, trial: tr, t: t, holders: map[string]holding{}, worked: map[site]time.Time{}, sites: []site{{}}, covered: e.total}
+	s := &Scenario{exploration: e, trial: tr, t: t, holders: map[string]holding{}, worked: map[site]time.Time{}, covered: e.total}
+	s.unlocked, s.absent = map[site]unlockedStep{}, map[*turn]bool{}
 	s.sessions = sqldriver.NewSessions(e.real)
 	if tr.kind != randomTrial {
 		s.covered = newCoverage()
-	}
-	if !e.cfg.start.IsZero() {
-		s.sites = append(s.sites, e.baseline.sites...)
 	}
 	s.cluster = New(&clusterTB{TB: t}, 3, WithSeed(s.seed), func(c *Cluster) { c.tick = scenarioTick })
 	s.outside = s.network.add(httpAddr{hostPort: "test.invalid:80"}, newMachine())
@@ -103,7 +106,7 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 		s.t.Fatalf("testcluster: Run needs at least 1 process, not %d", n)
 	}
 	s.started.Store(true)
-	s.serve, s.ran = serve, !s.t.Failed()
+	s.serve, s.ran, s.faultsEnd = serve, !s.t.Failed(), time.Now().Add(s.cfg.duration)
 	defer s.watch()()
 	defer s.stopProcesses()
 	for index := range n {

@@ -128,12 +128,32 @@ func (s *Scenario) noteRelease(lock string, grant holding) {
 	}
 }
 
+// grantsOf returns the live grants of p that are among holds, or else all of them. s.mu is held.
+func (s *Scenario) grantsOf(p *Process, holds []diagnostics.Hold) []*lockGrant {
+	var held, others []*lockGrant
+	for _, g := range s.liveGrants() {
+		if g.process == p && g.isIn(holds) {
+			held = append(held, g)
+		} else if g.process == p {
+			others = append(others, g)
+		}
+	}
+	if held == nil {
+		return others
+	}
+	return held
+}
+
 // noteWork records a step whose context belongs to holds. s.mu is held.
 func (s *Scenario) noteWork(at step, holds []diagnostics.Hold) {
+	switch {
+	case at.site.minor:
+	case at.grants != nil:
+		s.worked[at.site] = time.Now()
+	default:
+		s.unlocked[at.site] = unlockedStep{at.process, time.Now()}
+	}
 	for _, g := range s.liveGrants() {
-		if g.process == at.process && !at.site.minor {
-			s.worked[at.site] = time.Now()
-		}
 		if g.isIn(holds) {
 			g.lastStep = time.Now()
 			s.covered.noteLock(g.LockID, g.ttl())

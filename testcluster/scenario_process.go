@@ -32,6 +32,9 @@ type Process struct {
 	// The scenario's mutex guards the rest.
 	dice  *rand.Rand
 	fault *injection // the one that it suffers, or nil
+
+	firstSteps map[*turn]time.Duration // since its last fault
+	lostCommit bool
 }
 
 // Name returns "p1", "p2" and so on. A restarted process has a new name.
@@ -91,7 +94,7 @@ func (s *Scenario) startProcess(index int, note string) {
 		return
 	}
 	name := fmt.Sprint("p", len(s.processes)+1)
-	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
+	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{}), firstSteps: map[*turn]time.Duration{}}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
 	p.host = s.network.add(httpAddr{name + ".invalid:80", p}, p.locks.machine)
 	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)
@@ -121,7 +124,7 @@ func (p *Process) supervise(err error) error {
 	switch {
 	case err == nil || p.stopping() || s.phase != faulting && s.phase != recovering:
 		return err
-	case !s.cfg.restarts:
+	case !s.cfg.restarts && !p.lostCommit: // a service may well exit when its database fails
 		return fmt.Errorf("%w (if a supervisor restarts your service, use WithRestarts)", err)
 	}
 	s.timeline.add(event{who: p.name, text: fmt.Sprintf("exits with the error %.200q", err)})

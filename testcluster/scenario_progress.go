@@ -8,10 +8,21 @@ import (
 	"time"
 )
 
-// baseline is what a service does without faults.
+const unlockedCure = "End the work when the context of its lock ends: use the one that Do or Lead passes to your function"
+
+// baseline is what a service does without faults, from one start time on.
 type baseline struct {
-	sites  []site // all that faults can aim at
-	steady []site // the steps of lock holders that keep coming
+	start    time.Time
+	observed bool
+	steady   []site // the steps of lock holders that keep coming
+	unlocked map[site]unlockedStep
+	due      map[string]time.Time // the first time of each job
+}
+
+// unlockedStep is a step of a process that has no lock.
+type unlockedStep struct {
+	process *Process
+	at      time.Time
 }
 
 // period is the longest interval of work that counts as steady.
@@ -20,9 +31,6 @@ func (c exploreConfig) period() time.Duration { return max(c.duration/3, time.Mi
 // observeBaseline outlasts a run with faults first, so that finite work does not count as steady.
 func (s *Scenario) observeBaseline() {
 	time.Sleep(s.cfg.duration)
-	s.mu.Lock()
-	s.baseline.sites = slices.Clone(s.sites[1:])
-	s.mu.Unlock()
 	time.Sleep(2 * s.recoveryTime())
 	const periods = 3
 	seen := map[site]int{}
@@ -38,7 +46,9 @@ func (s *Scenario) observeBaseline() {
 		s.mu.Unlock()
 	}
 	maps.DeleteFunc(seen, func(_ site, n int) bool { return n < periods })
-	s.baseline.steady = slices.Collect(maps.Keys(seen))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.baseline.steady, s.baseline.unlocked = slices.Collect(maps.Keys(seen)), maps.Clone(s.unlocked)
 }
 
 // checkProgress expects the work to go on after recovered. With Strict, it waits long enough for
@@ -50,22 +60,37 @@ func (s *Scenario) checkProgress(healed, recovered time.Time) {
 	}
 	limit := 15 * s.cfg.period()
 	for ; !s.t.Failed(); time.Sleep(s.cfg.period() / 30) {
-		stopped := s.stoppedWork(recovered)
-		if len(stopped) == 0 {
+		stopped, unlocked := s.stoppedWork(recovered)
+		switch {
+		case stopped == nil && unlocked == nil:
 			return
-		}
-		if time.Since(recovered) > limit {
-			s.t.Errorf("testcluster: work has stopped, and has not resumed in %v:\n%s\n%s", limit, strings.Join(stopped[:min(len(stopped), 5)], "\n"), stoppedCure)
+		case time.Since(recovered) <= limit:
+		case unlocked != nil:
+			s.t.Errorf("testcluster: work goes on without its lock, %v after the faults:\n%s\n%s", limit, firstLines(unlocked), unlockedCure)
+		default:
+			s.t.Errorf("testcluster: work has stopped, and has not resumed in %v:\n%s\n%s", limit, firstLines(stopped), stoppedCure)
 		}
 	}
 }
 
-func (s *Scenario) stoppedWork(since time.Time) (stopped []string) {
+func firstLines(lines []string) string {
+	slices.Sort(lines)
+	lines = slices.Compact(lines)
+	return strings.Join(lines[:min(len(lines), 5)], "\n")
+}
+
+// stoppedWork accepts a step without a lock if the baseline has one there too.
+func (s *Scenario) stoppedWork(since time.Time) (stopped, unlocked []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, at := range s.baseline.steady {
-		if s.worked[at].Before(since) {
-			stopped = append(stopped, fmt.Sprintf("the step %v repeats in a run without faults, but has not run since the recovery from the faults", at))
+		_, usual := s.baseline.unlocked[at]
+		last := s.unlocked[at]
+		switch recent := last.at.After(since) && time.Since(last.at) <= s.cfg.period(); {
+		case recent && !usual:
+			unlocked = append(unlocked, fmt.Sprintf("%s holds no lock, but still makes the step %v, which only holders make in a run without faults", last.process.name, at))
+		case s.worked[at].Before(since):
+			stopped = append(stopped, fmt.Sprintf("the step %v repeats in a run without faults, but has not run under a lock since the recovery from the faults", at))
 		}
 	}
 	for _, g := range s.liveGrants() {
@@ -73,8 +98,7 @@ func (s *Scenario) stoppedWork(since time.Time) (stopped []string) {
 			stopped = append(stopped, fmt.Sprintf("%s holds %q without using it, and has asked for it again", g.process.name, g.LockID))
 		}
 	}
-	slices.Sort(stopped)
-	return slices.Compact(stopped)
+	return stopped, unlocked
 }
 
 // guessProgress has no baseline to compare with.

@@ -11,7 +11,8 @@ import (
 
 // OpenDB is like [sql.Open], and returns a pool that belongs to the process. Each statement, and
 // the beginning and commit of each transaction, is a [Step] of the process, whatever its context.
-// A statement or commit that a pause has delayed still reaches the database.
+// A statement or commit that a pause has delayed still reaches the database. A pause can also delay the
+// answer to a commit, and [FaultLostCommit] can lose it.
 //
 // When the process is killed or exits, its transactions roll back and the pool is closed. A paused
 // process keeps its transactions open. Virtual time passes while other statements wait for them,
@@ -59,8 +60,23 @@ func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, ru
 		where.minor = false // fence.DB commits the service's work, and not only a token
 	}
 	c.worked = op.Name != sqldriver.Begin && (c.worked || !where.minor)
-	if _, err := p.step(ctx, abort, where); err != nil {
+	at := step{process: p, site: where, sql: op.SQL, commits: op.Commits && !where.minor}
+	if err := at.await(ctx, abort); err != nil {
 		return err
 	}
-	return run()
+	if at.faultBefore == FaultLostCommit {
+		return sqldriver.ErrBroken
+	}
+	err := run()
+	if at.commits && err == nil {
+		p.scenario.checkInvariants(at)
+	}
+	switch {
+	case at.faultAfter == FaultLostCommit:
+		return sqldriver.ErrBroken
+	case at.faultAfter == FaultPause && op.Commits: // any other answer goes on to a step that the pause can delay
+		p.locks.machine.stand()
+		time.Sleep(deliveryTime) // the process notices its lost locks first
+	}
+	return err
 }

@@ -3,7 +3,9 @@ package testcluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -48,26 +50,32 @@ func Step(ctx context.Context) error {
 		}
 		return nil
 	}
-	at := p.scenario.callers.here("")
-	delayed, err := p.step(ctx, context.Background(), at)
-	if delayed && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		p.scenario.cover(func(c *coverage) { c.expired = at })
+	s := p.scenario
+	at := step{process: p, site: s.callers.here("")}
+	if err := at.await(ctx, context.Background()); err != nil {
+		return err
 	}
-	return err
+	if at.delayed != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.cover(func(c *coverage) { c.expired = at.site })
+	}
+	if len(s.invariants) > 0 {
+		time.AfterFunc(deliveryTime/2, func() { s.checkInvariants(at) })
+	}
+	return nil
 }
 
-// step waits until an operation of the work with ctx may happen. Only the end of abort stops it.
-func (p *Process) step(ctx, abort context.Context, where site) (delayed bool, _ error) {
-	s, at := p.scenario, step{process: p, site: where}
+// await waits until an operation of the work with ctx may happen. Only the end of abort stops it.
+func (at *step) await(ctx, abort context.Context) error {
+	p, s := at.process, at.process.scenario
 	s.beforeStep(at, diagnostics.HoldsOf(ctx))
 	select {
 	case <-time.After(p.latency(stepLatency)): // a process that this step has woken goes first
 	case <-abort.Done():
-		return false, abort.Err()
+		return abort.Err()
 	}
-	for !s.takeStep(&at) {
+	for !s.takeStep(at) {
 		if p.dead() {
-			return false, errDead
+			return errDead
 		}
 		if at.delayed == nil { // the test has paused the client itself
 			p.locks.machine.stand()
@@ -76,10 +84,10 @@ func (p *Process) step(ctx, abort context.Context, where site) (delayed bool, _ 
 		select {
 		case <-at.delayed.deliver:
 		case <-abort.Done():
-			return false, abort.Err()
+			return abort.Err()
 		}
 	}
-	return at.delayed != nil, nil
+	return nil
 }
 
 // step is the moment before or after a step of a process.
@@ -88,20 +96,27 @@ type step struct {
 	site    site
 	after   bool
 	delayed *injection // the pause that has held it up, or nil
+
+	sql     string
+	commits bool
+	grants  []*lockGrant // under which it began
+
+	faultBefore, faultAfter Fault // those that have struck at it
 }
 
-func (s *Scenario) beforeStep(at step, holds []diagnostics.Hold) {
+func (s *Scenario) beforeStep(at *step, holds []diagnostics.Hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	at.grants = s.grantsOf(at.process, holds)
 	if !at.process.Running() {
 		return
 	}
 	s.covered.stepped = true
-	s.noteWork(at, holds)
-	if !at.site.minor && !slices.Contains(s.sites, at.site) {
-		s.sites = append(s.sites, at.site)
+	s.noteWork(*at, holds)
+	if !at.site.minor {
+		s.noteTurn(*at)
 	}
-	s.fireTraps(at)
+	at.faultBefore = s.fireTraps(*at)
 }
 
 // takeStep reports whether the operation may happen now. A fault after the step begins here: the
@@ -114,19 +129,42 @@ func (s *Scenario) takeStep(at *step) bool {
 		if p.dead() || p.fault == nil || p.fault.kind != FaultPause {
 			return false
 		}
+		if !at.site.minor {
+			s.turns.get(at.site).delayed = true
+		}
 		if at.delayed = p.fault; !chans.IsClosed(p.fault.deliver) {
 			return false
 		}
 	}
-	e := event{who: at.process.name, text: "step", site: at.site}
+	e := event{who: at.process.name, text: "step", site: at.site, writes: !at.site.minor && (at.commits || at.sql == ""), details: at.details()}
 	if at.delayed != nil && at.delayed.successor != nil {
 		e.level, e.fault, e.text = staleLevel, at.delayed, "STALE step"
 		at.delayed.effect = staleLevel
 	}
 	s.timeline.add(e)
 	at.after = true
-	s.fireTraps(*at)
+	at.faultAfter = s.fireTraps(*at)
 	return true
+}
+
+// details names the step's locks and its statement. The scenario's mutex is held.
+func (at *step) details() (text string) {
+	if at.site.minor {
+		return ""
+	}
+	for _, g := range at.grants[:min(len(at.grants), shownGrants)] {
+		text += fmt.Sprintf(", under %q with token %d", g.LockID, g.token)
+		if !g.expires.After(time.Now()) {
+			text += " (EXPIRED)"
+		}
+	}
+	if text == "" {
+		text = ", without a lock"
+	}
+	if at.sql != "" {
+		text += fmt.Sprintf(": %.80q", strings.Join(strings.Fields(at.sql), " "))
+	}
+	return text
 }
 
 // trap waits for a step.
@@ -152,10 +190,16 @@ func (s *Scenario) awaitStep(limit time.Duration, fire func(step) bool) bool {
 	return chans.IsClosed(t.fired)
 }
 
-func (s *Scenario) fireTraps(at step) {
+// fireTraps returns the kind of fault that has struck, or "".
+func (s *Scenario) fireTraps(at step) Fault {
+	before := at.process.fault
 	for _, t := range s.traps {
 		if !chans.IsClosed(t.fired) && t.fire(at) {
 			close(t.fired)
 		}
 	}
+	if f := at.process.fault; f != before {
+		return f.kind
+	}
+	return ""
 }

@@ -16,16 +16,19 @@ const (
 	shownFaults, shownSuspects, shownEvents = 20, 3, 6
 	// shownContext is how many events lead up to a cycle, or begin a run without faults.
 	shownContext = 24
+	// A violation is shown with the last shownSteps of each process involved, and each step with at most shownGrants.
+	shownSteps, shownGrants = 6, 3
 )
 
 type eventLevel int
 
 const (
-	detailLevel   eventLevel = iota
-	takeoverLevel            // another process gets a lock of a fault's victim
-	staleLevel               // the victim takes a step that it began before the takeover
-	cycleLevel               // holders wait for each other
-	faultLevel               // a fault or a phase begins or ends
+	detailLevel    eventLevel = iota
+	takeoverLevel             // another process gets a lock of a fault's victim
+	staleLevel                // the victim takes a step that it began before the takeover
+	cycleLevel                // holders wait for each other
+	violationLevel            // an invariant does not hold
+	faultLevel                // a fault or a phase begins or ends
 )
 
 type event struct {
@@ -34,6 +37,8 @@ type event struct {
 	fault     *injection // that it belongs to, or nil
 	who, text string
 	site      site
+	details   string // of a step of the service itself
+	writes    bool   // the step may have changed the store
 }
 
 func (e event) String() string {
@@ -41,7 +46,7 @@ func (e event) String() string {
 	if e.site != (site{}) {
 		line += " " + e.site.String()
 	}
-	return line + "\n"
+	return line + e.details + "\n"
 }
 
 // timeline is what has happened in a scenario until its test failed.
@@ -77,6 +82,9 @@ func (l *timeline) whole() string {
 func (l *timeline) summary() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.events, func(e event) bool { return e.level == violationLevel }); i >= 0 {
+		return l.leadingTo(i)
+	}
 	suspects, shown, faults, cycles := l.suspects(), map[int]bool{}, 0, 0
 	show := func(from, to int) {
 		for i := from; i <= to; i++ {
@@ -101,6 +109,30 @@ func (l *timeline) summary() string {
 		show(0, shownContext)
 	}
 	return l.format(func(i int) bool { return shown[i] || i >= len(l.events)-shownEvents })
+}
+
+// leadingTo shows the faults before a violation, and the last steps of the processes involved: the
+// violator, the last two others that have written, and the victims of the suspects.
+func (l *timeline) leadingTo(violation int) string {
+	left, shown, faults := map[string]int{l.events[violation].who: shownSteps}, map[int]bool{violation: true}, 0
+	for _, e := range slices.Backward(l.events[:violation]) {
+		if e.writes && len(left) < 3 {
+			left[e.who] = shownSteps
+		}
+	}
+	for _, f := range l.suspects() {
+		left[f.at.process.name] = shownSteps
+	}
+	for i, e := range slices.Backward(l.events[:violation]) {
+		if e.level == faultLevel && faults < shownFaults {
+			shown[i] = true
+			faults++
+		} else if e.details != "" && left[e.who] > 0 {
+			shown[i] = true
+			left[e.who]--
+		}
+	}
+	return l.format(func(i int) bool { return shown[i] })
 }
 
 // suspects are the last faults that have led to a stale step, or else to a takeover, or else any.

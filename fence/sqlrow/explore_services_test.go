@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -13,13 +14,14 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-const lostDeposit = `the balance is \d+ after \d+ deposits`
+const lostDeposit, bookedTwice = `the balance is \d+ after \d+ deposits`, `\d+ orders are booked twice`
 
 // mistake is a service with a bug that can be switched off.
 type mistake struct {
 	serve func(*depositor, context.Context) error
 	told  string // by the report
 	start time.Time
+	seeds int // that must be enough, if not 30
 }
 
 var mistakes = map[string]mistake{
@@ -36,6 +38,11 @@ var mistakes = map[string]mistake{
 	"no_release":           {serve: everyTurn((*depositor).noRelease), told: "work has stopped"},
 	"one_campaign":         {serve: (*depositor).oneCampaign, told: "work has stopped"},
 	"nightly_job":          {serve: (*depositor).nightlyJob, told: lostDeposit, start: monday.Add(-30 * time.Second)},
+	"second_daily_job":     {serve: (*depositor).twoDailyJobs, told: "(?s)" + bookedTwice + ".*begins at 2000-01-01T08:59:30Z"},
+	"retry_of_Do":          {serve: everyTurn((*depositor).retryOfDo), told: "(?s)" + bookedTwice + ".*FAULT pause, after Exec", seeds: 5},
+	"retry_of_Tx":          {serve: everyTurn((*depositor).retryOfTx), told: "(?s)" + bookedTwice + ".*FAULT lost commit, after Commit", seeds: 5},
+	"split_migration":      {serve: (*depositor).splitMigration, told: bookedTwice, seeds: 5},
+	"no_Check":             {serve: everyTurn((*depositor).noCheck), told: lostDeposit},
 }
 
 // depositor is one process of a service that adds to a balance.
@@ -265,5 +272,108 @@ func (d *depositor) nightlyJob(ctx context.Context) error {
 		}
 		_, err := d.fenced.Once(ctx, "account", token, due, pay)
 		return err
+	})
+}
+
+// twoDailyJobs has its bug in the later job.
+func (d *depositor) twoDailyJobs(ctx context.Context) error {
+	run := func(name, when string, bug bool) error {
+		return schedule.Run(ctx, d.Client(), name, when, func(ctx context.Context, due time.Time, token int64) error {
+			work := func(tx *sql.Tx) error { return book(ctx, tx, name+due.UTC().String(), true) }
+			if bug {
+				return d.fenced.Tx(ctx, name, token, work)
+			}
+			_, err := d.fenced.Once(ctx, name, token, due, work)
+			return err
+		})
+	}
+	early := make(chan error)
+	go func() { early <- run("early", "0 2 * * *", false) }()
+	return errors.Join(run("late", "0 9 * * *", d.bug), <-early)
+}
+
+func book(ctx context.Context, db querier, order string, blindly bool) error {
+	statement := "INSERT INTO booked SELECT CAST($1 AS TEXT) WHERE $2 OR $1 NOT IN (SELECT id FROM booked)"
+	_, err := db.ExecContext(ctx, statement, order, blindly)
+	return err
+}
+
+func (d *depositor) newOrder() string {
+	d.turns++
+	return fmt.Sprint(d.Name(), "/", d.turns)
+}
+
+func (d *depositor) retryOfDo(ctx context.Context) error {
+	order := d.newOrder()
+	for {
+		err := d.locked(ctx, func(ctx context.Context, _ int64) error { return book(ctx, d.db, order, d.bug) })
+		if !errors.Is(err, client.ErrLockLost) {
+			return err
+		}
+	}
+}
+
+func (d *depositor) retryOfTx(ctx context.Context) error {
+	order := d.newOrder()
+	return d.locked(ctx, func(ctx context.Context, token int64) error {
+		for {
+			err := d.fenced.Tx(ctx, "account", token, func(tx *sql.Tx) error { return book(ctx, tx, order, d.bug) })
+			if !errors.Is(err, fence.ErrOutcomeUnknown) || ctx.Err() != nil {
+				return err
+			}
+		}
+	})
+}
+
+// splitMigration stores a backfill and its version in two transactions, before its periodic work begins.
+func (d *depositor) splitMigration(ctx context.Context) error {
+	migrate := func(ctx context.Context, token int64) error {
+		run := func(statement string) error {
+			return d.fenced.Tx(ctx, "migration", token, func(tx *sql.Tx) error {
+				_, err := tx.ExecContext(ctx, statement)
+				return err
+			})
+		}
+		var done int
+		err := d.fenced.Tx(ctx, "migration", token, func(tx *sql.Tx) error {
+			return tx.QueryRowContext(ctx, "SELECT count(*) FROM booked WHERE id = 'version'").Scan(&done)
+		})
+		if err != nil || done > 0 {
+			return err
+		}
+		if !d.bug {
+			return run("INSERT INTO booked VALUES ('backfill'), ('version')")
+		}
+		if err := run("INSERT INTO booked VALUES ('backfill')"); err != nil {
+			return err
+		}
+		return run("INSERT INTO booked VALUES ('version')")
+	}
+	for client.Do(ctx, d.Client(), "migration", migrate) != nil && ctx.Err() == nil {
+	}
+	return everyTwoSeconds(ctx, func() error { return d.locked(ctx, d.deposit) })
+}
+
+// noCheck begins its own transaction. It reads outside of it, because SQLite would notice the conflict.
+func (d *depositor) noCheck(ctx context.Context) error {
+	return d.locked(ctx, func(ctx context.Context, token int64) error {
+		tx, err := d.db.BeginTx(context.WithoutCancel(ctx), nil)
+		if err != nil {
+			return err
+		}
+		defer tx.Rollback()
+		if !d.bug {
+			if err := d.fenced.Check(ctx, tx, "account", token); err != nil {
+				return err
+			}
+		}
+		balance, err := readBalance(ctx, d.db)
+		if err != nil {
+			return err
+		}
+		if err := writeBalance(ctx, tx, balance+1); err != nil {
+			return err
+		}
+		return tx.Commit()
 	})
 }

@@ -1,6 +1,7 @@
 package sqlrow_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,7 +57,7 @@ func (m mistake) check(t *testing.T, server string, scenario func(bug bool) scen
 	t.Run("fix", func(t *testing.T) { explore(t, false, 1, *exploreSeeds) })
 	t.Run("bug", func(t *testing.T) {
 		if *childSeed != 0 {
-			explore(t, true, *childSeed, 30)
+			explore(t, true, *childSeed, cmp.Or(m.seeds, 30))
 			return
 		}
 		for run := range max(*exploreRuns, 1) {
@@ -70,16 +72,27 @@ func (m mistake) check(t *testing.T, server string, scenario func(bug bool) scen
 
 func createAccount(t *testing.T, db *sql.DB, dialect fence.Dialect) {
 	_, err := db.Exec(`DROP TABLE IF EXISTS account; DROP TABLE IF EXISTS raftlock_fences; DROP TABLE IF EXISTS raftlock_fences_runs;
+		DROP TABLE IF EXISTS booked; CREATE TABLE booked (id TEXT);
 		CREATE TABLE account (balance BIGINT, deposits BIGINT, token BIGINT); INSERT INTO account VALUES (0, 0, 0)`)
 	must(t, errors.Join(err, fence.NewDB(db, dialect).CreateTable(t.Context())))
 }
 
 func checkAccount(t *testing.T, db *sql.DB) {
-	var balance, deposits int
-	must(t, db.QueryRow("SELECT balance, deposits FROM account").Scan(&balance, &deposits))
-	if balance != deposits {
-		t.Errorf("the balance is %d after %d deposits", balance, deposits)
+	if err := damageIn(db); err != nil {
+		t.Error(err)
 	}
+}
+
+func damageIn(db *sql.DB) error {
+	var balance, deposits, repeats int
+	err := db.QueryRow("SELECT balance, deposits, (SELECT count(id) - count(DISTINCT id) FROM booked) FROM account").Scan(&balance, &deposits, &repeats)
+	switch {
+	case balance != deposits:
+		return fmt.Errorf("the balance is %d after %d deposits", balance, deposits)
+	case repeats > 0:
+		return fmt.Errorf("%d orders are booked twice", repeats)
+	}
+	return err
 }
 
 // scenario runs on PostgreSQL, or on SQLite if server is empty. Its only check is that of the final data.
@@ -110,8 +123,9 @@ func checkMistake(t *testing.T, server, name string) {
 }
 
 func TestExploreSQLite(t *testing.T) {
+	few := []string{"second_daily_job", "no_release", "retry_of_Do", "retry_of_Tx", "split_migration", "no_Check"}
 	for name := range mistakes {
-		if *exploreRuns > 0 || *childSeed != 0 || name == "nightly_job" || name == "no_release" {
+		if *exploreRuns > 0 || *childSeed != 0 || slices.Contains(few, name) {
 			checkMistake(t, "", name)
 		}
 	}
@@ -120,7 +134,7 @@ func TestExploreSQLite(t *testing.T) {
 
 func TestExplorePostgreSQL(t *testing.T) {
 	server := serverOfParent(t, startPostgreSQL)
-	for _, name := range []string{"no_token", "commit_after_release", "nightly_job"} {
+	for _, name := range []string{"no_token", "commit_after_release", "nightly_job", "no_Check"} {
 		checkMistake(t, server, name)
 	}
 	checkOpenDB(t, server)

@@ -11,6 +11,8 @@ import (
 // locksSession matches the statements whose locks outlast them without a sql.Tx.
 var locksSession = regexp.MustCompile(`(?i)^\s*(begin|start|lock)\b|advisory_lock|get_lock`)
 
+var selects = regexp.MustCompile(`(?i)^\s*select\b`)
+
 // conn is a driver.Conn whose operations are steps.
 type conn struct {
 	*session
@@ -18,6 +20,7 @@ type conn struct {
 	// txContext is that of the open transaction. When it ends, database/sql waits for the running
 	// statement with a mutex, which stops virtual time. So that statement must return at once.
 	txContext    context.Context
+	inTx         bool
 	sessionLocks bool // a statement has matched locksSession
 }
 
@@ -52,13 +55,18 @@ func (c *conn) callNow(work func() error) (result error) {
 }
 
 func (c *conn) step(ctx context.Context, operation, query string, work func() error) error {
-	return c.stepper.Step(ctx, c.txContext, Operation{Name: operation, SQL: query}, func() error {
+	op := Operation{Name: operation, SQL: query, Commits: operation == Commit || operation != Begin && !c.inTx && !selects.MatchString(query)}
+	err := c.stepper.Step(ctx, c.txContext, op, func() error {
 		c.sessionLocks = c.sessionLocks || locksSession.MatchString(query)
 		if c.sessionLocks || operation == Begin {
 			c.mayLock()
 		}
 		return c.call(ctx, work)
 	})
+	if errors.Is(err, ErrBroken) {
+		c.close()
+	}
+	return err
 }
 
 func (c *conn) Begin() (driver.Tx, error) {
@@ -74,7 +82,7 @@ func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, e
 		c.endTx()
 		return nil, err
 	}
-	c.txContext = ctx
+	c.txContext, c.inTx = ctx, true
 	return c, nil
 }
 
@@ -104,7 +112,7 @@ func (c *conn) takeTx() (tx *sql.Tx) {
 }
 
 func (c *conn) endTx() {
-	c.txContext = context.Background()
+	c.txContext, c.inTx = context.Background(), false
 	if c.isOpen() { // otherwise it keeps its locks until it is disconnected
 		c.noteUnlock(c.sessionLocks)
 	}

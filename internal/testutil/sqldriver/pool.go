@@ -12,6 +12,10 @@ import (
 // ErrDead is returned after the end of a process.
 var ErrDead = errors.New("testcluster: this process was killed, or has exited")
 
+// ErrBroken makes a connection break if its Stepper returns it. Unlike driver.ErrBadConn, it does not
+// say that nothing has happened, so database/sql does not retry.
+var ErrBroken = errors.New("testcluster: the connection to the database broke during a commit, which may have taken effect")
+
 // The names of operations.
 const Begin, Exec, Query, Commit = "Begin", "Exec", "Query", "Commit"
 
@@ -19,6 +23,8 @@ const Begin, Exec, Query, Commit = "Begin", "Exec", "Query", "Commit"
 type Operation struct {
 	Name string
 	SQL  string // empty for Begin and Commit
+	// Commits is true for Commit, and for a statement outside a transaction that is no SELECT.
+	Commits bool
 }
 
 // A Stepper decides when the operations of one connection happen.

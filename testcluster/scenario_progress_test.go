@@ -1,0 +1,42 @@
+package testcluster_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// zombie leads with the outer context.
+func zombie(ctx context.Context, p *testcluster.Process) error {
+	return client.Lead(ctx, p.Client(), "leader", func(context.Context, int64) error {
+		return repeat(ctx, func() { _ = testcluster.Step(ctx) })
+	}, client.WithTTL(5*time.Second))
+}
+
+var zombies = map[string]serveFunc{
+	"only_zombies": zombie,
+	"zombie_beside_a_leader": func(ctx context.Context, p *testcluster.Process) error {
+		if p.Index() == 1 {
+			select { // it leads only after the faults
+			case <-time.After(90 * time.Second):
+			case <-ctx.Done():
+			}
+		}
+		return zombie(ctx, p)
+	},
+}
+
+func TestStrictReportsALeaderWithoutItsLock(t *testing.T) {
+	skipUnderRace(t)
+	for name := range zombies {
+		out, _ := exploreInChild(t, name, "default")
+		wantOutput(t, out, `work goes on without its lock.*\n.*p\d holds no lock, but still makes the step .*scenario_progress_test.go`, `step .*, without a lock`)
+		if strings.Contains(out, "has not run") {
+			t.Errorf("%s: the step runs every two seconds:\n%s", name, out)
+		}
+	}
+}

@@ -106,7 +106,7 @@ func WithRestarts() ExploreOption {
 //
 //   - No process executed a [Step].
 //   - The service called [Step] with a context that belongs to no process.
-//   - A job of package schedule was never due.
+//   - A job of package schedule was never due, even with its own start time.
 //   - No pause outlasted the TTL of a lock.
 //   - Work that continues in a run without faults has stopped after them, or goes on without its lock.
 //

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -76,6 +77,19 @@ func TestStrictAcceptsWhatOnlyLooksLikeAGap(t *testing.T) {
 	t.Run("a step of leaders and followers", briefly(func(ctx context.Context, p *testcluster.Process) error {
 		go repeat(ctx, func() { _ = testcluster.Step(ctx) })
 		return lead(ctx, p)
+	}, testcluster.Strict()))
+	t.Run("a step of the leaders of two roles", briefly(func(ctx context.Context, p *testcluster.Process) error {
+		role := func(name string, delay time.Duration) {
+			time.Sleep(delay)
+			_ = client.Lead(ctx, p.Client(), name, func(ctx context.Context, _ int64) error {
+				<-ctx.Done()
+				return nil
+			}, client.WithTTL(5*time.Second))
+		}
+		go role(fmt.Sprint(p.Index()), 0) // so each process has one role until a fault
+		go role(fmt.Sprint(1-p.Index()), time.Second)
+		time.Sleep(time.Second)
+		return repeat(ctx, func() { _ = testcluster.Step(ctx) })
 	}, testcluster.Strict()))
 	t.Run("marker and finite work", briefly(func(ctx context.Context, p *testcluster.Process) error {
 		_, _ = client.Once(ctx, p.Client(), "migration", 24*time.Hour, oneStep)

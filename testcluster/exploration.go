@@ -66,7 +66,7 @@ func (e *exploration) exploreUpTo(t *testing.T, last int) {
 		tr := &trial{seed: e.cfg.firstSeed + uint64(e.next), baseline: b, extra: e.next >= e.cfg.seeds}
 		if !b.observed && (e.cfg.strict || !e.cfg.start.IsZero()) {
 			first := &trial{kind: baselineTrial, seed: tr.seed, baseline: b}
-			b.due = map[string]time.Time{}
+			b.due, b.guards = map[string]time.Time{}, map[site][]string{}
 			if !e.try(t, first) {
 				return
 			}

@@ -153,6 +153,9 @@ func (s *Scenario) noteWork(at step, holds []diagnostics.Hold) {
 	default:
 		s.unlocked[at.site] = unlockedStep{at.process, time.Now()}
 	}
+	if s.kind == baselineTrial && !slices.ContainsFunc(at.grants, func(g *lockGrant) bool { return g.isIn(holds) }) {
+		s.baseline.noteGuards(at)
+	}
 	for _, g := range s.liveGrants() {
 		if g.isIn(holds) {
 			g.lastStep = time.Now()

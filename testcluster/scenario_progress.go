@@ -14,8 +14,8 @@ const unlockedCure = "End the work when the context of its lock ends: use the on
 type baseline struct {
 	start    time.Time
 	observed bool
-	steady   []site // the steps of lock holders that keep coming
-	unlocked map[site]unlockedStep
+	steady   []site               // the steps of lock holders that keep coming
+	guards   map[site][]string    // the locks that were held at every step, unless its context always had one
 	due      map[string]time.Time // the first time of each job
 }
 
@@ -46,9 +46,18 @@ func (s *Scenario) observeBaseline() {
 		s.mu.Unlock()
 	}
 	maps.DeleteFunc(seen, func(_ site, n int) bool { return n < periods })
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.baseline.steady, s.baseline.unlocked = slices.Collect(maps.Keys(seen)), maps.Clone(s.unlocked)
+	s.baseline.steady = slices.Collect(maps.Keys(seen))
+}
+
+// noteGuards is for a step whose context belongs to no hold. Its process may hold a lock by chance.
+func (b *baseline) noteGuards(at step) {
+	var held []string
+	for _, g := range at.grants {
+		if before, known := b.guards[at.site]; !known || slices.Contains(before, g.LockID) {
+			held = append(held, g.LockID)
+		}
+	}
+	b.guards[at.site] = held
 }
 
 // checkProgress expects the work to go on after recovered. With Strict, it waits long enough for
@@ -79,13 +88,13 @@ func firstLines(lines []string) string {
 	return strings.Join(lines[:min(len(lines), 5)], "\n")
 }
 
-// stoppedWork accepts a step without a lock if the baseline has one there too.
+// stoppedWork accepts a step without a lock if no lock guards it in the baseline.
 func (s *Scenario) stoppedWork(since time.Time) (stopped, unlocked []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, at := range s.baseline.steady {
-		_, usual := s.baseline.unlocked[at]
-		last := s.unlocked[at]
+		guards, known := s.baseline.guards[at]
+		last, usual := s.unlocked[at], known && guards == nil
 		switch recent := last.at.After(since) && time.Since(last.at) <= s.cfg.period(); {
 		case recent && !usual:
 			unlocked = append(unlocked, fmt.Sprintf("%s holds no lock, but still makes the step %v, which only holders make in a run without faults", last.process.name, at))

@@ -135,6 +135,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/serve/verdict",
 		"github.com/raftlock/raftlock/internal/testutil/clusterhooks",
 		"github.com/raftlock/raftlock/internal/testutil/memnet",
+		"github.com/raftlock/raftlock/internal/testutil/sqldriver",
 	})
 	for _, dep := range depsOf(t, ".") {
 		module, _, _ := strings.Cut(dep, "/")

@@ -85,16 +85,20 @@ func (s *Scenario) injectFaults() {
 	first, second := s.newInjector("first"), s.newInjector("second")
 	var background sync.WaitGroup
 	defer background.Wait()
-	if s.kind == replayTrial {
-		background.Go(second.replay)
-		first.replay()
-		return
-	}
 	background.Go(func() {
+		time.Sleep(deliveryTime) // if both aim at the same first step, the scheduler must not decide between them
+		if s.kind == replayTrial {
+			second.replay()
+			return
+		}
 		second.open(FaultKill)
 		second.sleepUpTo(s.cfg.duration / 2)
 		second.run(local)
 	})
+	if s.kind == replayTrial {
+		first.replay()
+		return
+	}
 	first.open(FaultPause)
 	first.run(kinds)
 }

@@ -64,6 +64,33 @@ func TestExploreLosesCommitsOnlyOnRequest(t *testing.T) {
 	}
 }
 
+// A statement that was itself delayed does not count: its row is missing early in the pause.
+func TestExplorePausesTheAnswerToACommit(t *testing.T) {
+	var own *sql.DB
+	var storedButLost atomic.Bool
+	serve := func(d *depositor, ctx context.Context) error {
+		return every(ctx, 5*time.Second, func() error {
+			var stored atomic.Bool
+			order := d.newOrder()
+			err := d.locked(ctx, func(ctx context.Context, _ int64) error {
+				defer time.AfterFunc(time.Second, func() {
+					stored.Store(own.QueryRow("SELECT id FROM booked WHERE id = $1", order).Scan(new(string)) == nil)
+				}).Stop()
+				return book(ctx, d.db, order, true)
+			}, client.WithTTL(2*time.Second))
+			if stored.Load() && errors.Is(err, client.ErrLockLost) {
+				storedButLost.Store(true)
+			}
+			return err
+		})
+	}
+	testcluster.Explore(t, onSQLite(serve, func(_ *testcluster.Scenario, db *sql.DB) { own = db }),
+		testcluster.WithFaults(testcluster.FaultPause), testcluster.WithSeeds(1, 1), testcluster.WithDuration(time.Minute))
+	if !storedButLost.Load() {
+		t.Error("Do has never returned ErrLockLost for stored work")
+	}
+}
+
 func withInvariant(s *testcluster.Scenario, db *sql.DB) {
 	s.Invariant(func() error { return damageIn(db) })
 }

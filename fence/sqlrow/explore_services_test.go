@@ -40,7 +40,7 @@ var mistakes = map[string]mistake{
 	"nightly_job":          {serve: (*depositor).nightlyJob, told: lostDeposit, start: monday.Add(-30 * time.Second)},
 	"second_daily_job":     {serve: (*depositor).twoDailyJobs, told: "(?s)" + bookedTwice + ".*begins at 2000-01-01T08:59:30Z"},
 	"retry_of_Do":          {serve: everyTurn((*depositor).retryOfDo), told: "(?s)" + bookedTwice + ".*FAULT pause, after Exec", seeds: 5},
-	"retry_of_Tx":          {serve: everyTurn((*depositor).retryOfTx), told: "(?s)" + bookedTwice + ".*FAULT lost commit, after Commit", seeds: 5},
+	"retry_of_Tx":          {serve: (*depositor).retryOfTx, told: "(?s)" + bookedTwice + ".*FAULT lost commit, after Commit", seeds: 5},
 	"split_migration":      {serve: (*depositor).splitMigration, told: bookedTwice, seeds: 5},
 	"no_Check":             {serve: everyTurn((*depositor).noCheck), told: lostDeposit},
 }
@@ -54,13 +54,17 @@ type depositor struct {
 	turns  int
 }
 
-// everyTwoSeconds goes on after errors, which faults cause.
 func everyTwoSeconds(ctx context.Context, work func() error) error {
+	return every(ctx, 2*time.Second, work)
+}
+
+// every goes on after errors, which faults cause.
+func every(ctx context.Context, period time.Duration, work func() error) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(2 * time.Second):
+		case <-time.After(period):
 			_ = work()
 		}
 	}
@@ -314,15 +318,15 @@ func (d *depositor) retryOfDo(ctx context.Context) error {
 }
 
 func (d *depositor) retryOfTx(ctx context.Context) error {
-	order := d.newOrder()
-	return d.locked(ctx, func(ctx context.Context, token int64) error {
-		for {
+	place := func(ctx context.Context, token int64) error {
+		for order := d.newOrder(); ; {
 			err := d.fenced.Tx(ctx, "account", token, func(tx *sql.Tx) error { return book(ctx, tx, order, d.bug) })
 			if !errors.Is(err, fence.ErrOutcomeUnknown) || ctx.Err() != nil {
 				return err
 			}
 		}
-	})
+	}
+	return every(ctx, 15*time.Second, func() error { return d.locked(ctx, place) })
 }
 
 // splitMigration stores a backfill and its version in two transactions, before its periodic work begins.
@@ -351,7 +355,7 @@ func (d *depositor) splitMigration(ctx context.Context) error {
 	}
 	for client.Do(ctx, d.Client(), "migration", migrate) != nil && ctx.Err() == nil {
 	}
-	return everyTwoSeconds(ctx, func() error { return d.locked(ctx, d.deposit) })
+	return every(ctx, 15*time.Second, func() error { return d.locked(ctx, d.deposit) })
 }
 
 // noCheck begins its own transaction. It reads outside of it, because SQLite would notice the conflict.

@@ -123,7 +123,7 @@ func checkMistake(t *testing.T, server, name string) {
 }
 
 func TestExploreSQLite(t *testing.T) {
-	few := []string{"second_daily_job", "no_release", "retry_of_Do", "retry_of_Tx", "split_migration", "no_Check"}
+	few := []string{"second_daily_job", "no_release", "retry_of_Tx", "split_migration"}
 	for name := range mistakes {
 		if *exploreRuns > 0 || *childSeed != 0 || slices.Contains(few, name) {
 			checkMistake(t, "", name)

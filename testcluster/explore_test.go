@@ -53,6 +53,7 @@ func TestExploreChild(t *testing.T) {
 	for name, serve := range zombies {
 		t.Run(name, briefly(serve, testcluster.Strict(), testcluster.WithoutReruns()))
 	}
+	t.Run("late_steps", exploring(lateSteps, brief(testcluster.WithFaults(testcluster.FaultCut), testcluster.WithoutReruns())...))
 	t.Run("elusive_steps", briefly(elusiveSteps(), testcluster.Strict()))
 	t.Run("log_seed", exploring(logSeed, testcluster.WithDuration(time.Second)))
 	t.Run("invariant", exploring(withInvariant(true, new(int)), opts...))

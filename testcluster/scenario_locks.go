@@ -27,13 +27,14 @@ func (c *lockCall) share() command.Share {
 
 func (c *lockCall) ttl() time.Duration { return cmp.Or(c.TTL, defaultTTL) }
 
-// lockGrant is a grant that its process has not released. The scenario's mutex guards it.
+// lockGrant is a grant to a process. The scenario's mutex guards it.
 type lockGrant struct {
 	*lockCall
 	token      int64
 	expires    time.Time
 	lastStep   time.Time // with its context
 	renewed    bool
+	released   bool // before it expired
 	askedAgain bool // by its own process
 }
 
@@ -95,7 +96,8 @@ func (s *Scenario) noteGrant(call *lockCall, lock *client.Lock) {
 		}
 	}
 	if !isRecord(&client.LockInfo{LockID: call.LockID, Metadata: call.Metadata}) {
-		s.grants = append(s.grants, &lockGrant{lockCall: call, token: token, expires: lock.ExpiresAt})
+		p.grants[token] = &lockGrant{lockCall: call, token: token, expires: lock.ExpiresAt}
+		s.grants = append(s.grants, p.grants[token])
 	}
 	s.timeline.add(e)
 }
@@ -123,6 +125,7 @@ func (s *Scenario) noteRelease(lock string, grant holding) {
 	released := func(g *lockGrant) bool { return g.token == grant.token }
 	if i := slices.IndexFunc(s.grants, released); i >= 0 {
 		s.covered.noteLock(lock, s.grants[i].ttl())
+		s.grants[i].released = s.grants[i].expires.After(time.Now())
 		s.grants = slices.DeleteFunc(s.grants, released)
 		s.timeline.add(event{who: grant.process.name, text: fmt.Sprintf("releases %q", lock)})
 	}

@@ -34,6 +34,7 @@ type Process struct {
 	fault *injection // the one that it suffers, or nil
 
 	firstSteps map[*turn]time.Duration // since its last fault
+	grants     map[int64]*lockGrant    // all that it has had, by token
 	lostCommit bool
 }
 
@@ -95,6 +96,7 @@ func (s *Scenario) startProcess(index int, note string) {
 	}
 	name := fmt.Sprint("p", len(s.processes)+1)
 	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{}), firstSteps: map[*turn]time.Duration{}}
+	p.grants = map[int64]*lockGrant{}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
 	p.host = s.network.add(httpAddr{name + ".invalid:80", p}, p.locks.machine)
 	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
@@ -67,7 +68,11 @@ func Step(ctx context.Context) error {
 // await waits until an operation of the work with ctx may happen. Only the end of abort stops it.
 func (at *step) await(ctx, abort context.Context) error {
 	p, s := at.process, at.process.scenario
-	s.beforeStep(at, diagnostics.HoldsOf(ctx))
+	token, ok := client.Token(ctx)
+	if !ok {
+		token, _ = client.Token(abort) // a statement without a context belongs to its transaction
+	}
+	s.beforeStep(at, diagnostics.HoldsOf(ctx), token)
 	select {
 	case <-time.After(p.latency(stepLatency)): // a process that this step has woken goes first
 	case <-abort.Done():
@@ -99,15 +104,20 @@ type step struct {
 
 	sql     string
 	commits bool
-	grants  []*lockGrant // under which it began
+	grants  []*lockGrant // that were live when it began: those of its context, or else of its process
+	under   []*lockGrant // those of its context, with the innermost even if that has ended
 
 	faultBefore, faultAfter Fault // those that have struck at it
 }
 
-func (s *Scenario) beforeStep(at *step, holds []diagnostics.Hold) {
+func (s *Scenario) beforeStep(at *step, holds []diagnostics.Hold, token int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at.grants = s.grantsOf(at.process, holds)
+	at.under = slices.DeleteFunc(slices.Clone(at.grants), func(g *lockGrant) bool { return !g.isIn(holds) })
+	if g := at.process.grants[token]; g != nil && !slices.Contains(at.under, g) {
+		at.under = slices.Insert(at.under, 0, g)
+	}
 	if !at.process.Running() {
 		return
 	}
@@ -140,6 +150,8 @@ func (s *Scenario) takeStep(at *step) bool {
 	if at.delayed != nil && at.delayed.successor != nil {
 		e.level, e.fault, e.text = staleLevel, at.delayed, "STALE step"
 		at.delayed.effect = staleLevel
+	} else if slices.ContainsFunc(at.under, func(g *lockGrant) bool { return s.holders[g.LockID].token > g.token }) {
+		e.text = "STALE step"
 	}
 	s.timeline.add(e)
 	at.after = true
@@ -152,14 +164,20 @@ func (at *step) details() (text string) {
 	if at.site.minor {
 		return ""
 	}
-	for _, g := range at.grants[:min(len(at.grants), shownGrants)] {
+	for _, g := range at.under[:min(len(at.under), shownGrants)] {
 		text += fmt.Sprintf(", under %q with token %d", g.LockID, g.token)
-		if !g.expires.After(time.Now()) {
+		if g.released {
+			text += " (RELEASED)"
+		} else if !g.expires.After(time.Now()) {
 			text += " (EXPIRED)"
 		}
 	}
 	if text == "" {
 		text = ", without a lock"
+		if len(at.grants) > 0 { // it may use a handle, or another context
+			g := at.grants[len(at.grants)-1]
+			text += fmt.Sprintf(" in its context (its process held %q with token %d)", g.LockID, g.token)
+		}
 	}
 	if at.sql != "" {
 		text += fmt.Sprintf(": %.80q", strings.Join(strings.Fields(at.sql), " "))

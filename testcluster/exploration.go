@@ -126,7 +126,7 @@ func (e *exploration) reportGaps(t *testing.T) {
 	allSeeds := e.seedsRun >= e.cfg.seeds && !e.wantsSeed(e.next)
 	failures, warnings := e.total.gaps(allSeeds), e.total.doubts()
 	if allSeeds {
-		warnings = append(warnings, e.turns.leftOver()...)
+		warnings = append(warnings, e.turns.leftOver(e.cfg)...)
 	}
 	if !e.cfg.strict {
 		failures, warnings = nil, append(failures, warnings...)

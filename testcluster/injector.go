@@ -99,17 +99,25 @@ func (s *Scenario) injectFaults() {
 		first.replay()
 		return
 	}
-	first.open(FaultPause)
+	if t := first.chooseOwed(); t != nil {
+		first.inject(target{t, aim{kind: FaultPause}}, time.Until(s.faultsEnd))
+	} else {
+		first.open(FaultPause)
+	}
 	first.run(kinds)
 }
 
 // open begins with work that happens once, such as a migration, until all of it has had this kind of
 // fault. It is over before a shuffled round of faults would get to it.
 func (in injector) open(kind Fault) {
-	if t, ok := in.choose(kind); ok && !t.repeats && t.tries() == 0 && slices.Contains(in.cfg.faults, kind) {
-		if f := (&injection{kind: kind}); in.strikeAtStep(f, t) {
-			in.complete(f)
-		}
+	if t, ok := in.choose(kind); ok && !t.repeats && t.tries() == 0 {
+		in.inject(t, in.patience())
+	}
+}
+
+func (in injector) inject(t target, limit time.Duration) {
+	if f := (&injection{kind: t.kind}); slices.Contains(in.cfg.faults, t.kind) && in.strikeAtStep(f, t, limit) {
+		in.complete(f)
 	}
 }
 
@@ -124,7 +132,7 @@ func (in injector) run(kinds []Fault) {
 		case f.kind == FaultLostCommit && !aimed:
 			in.sleepUpTo(time.Second / 10) // without commits, it hardly takes time from the other faults
 			continue
-		case aimed && in.dice.IntN(5) > 0 && in.strikeAtStep(f, t), in.strikeNow(f):
+		case aimed && in.dice.IntN(5) > 0 && in.strikeAtStep(f, t, in.patience()), in.strikeNow(f):
 			in.complete(f)
 		}
 		in.sleepUpTo(10 * time.Second)
@@ -168,8 +176,8 @@ func (in injector) patience() time.Duration {
 }
 
 // strikeAtStep waits for a step of the target's site. One that does not come is absent until it comes again.
-func (in injector) strikeAtStep(f *injection, t target) bool {
-	limit, skip := in.patience(), in.dice.IntN(4)
+func (in injector) strikeAtStep(f *injection, t target, limit time.Duration) bool {
+	skip := in.dice.IntN(4)
 	struck := in.awaitStep(limit, func(at step) bool {
 		if at.after != t.after {
 			return false

@@ -25,6 +25,7 @@ type turn struct {
 	delayed bool
 	aimed   map[aim]int
 	missed  int // how often it has not come for a fault
+	waits   int // how many extra seeds may still wait for it, if it comes without faults
 }
 
 type aim struct {
@@ -43,7 +44,7 @@ func (t target) tries() int { return t.aimed[t.aim] + t.missed }
 
 // isOwed reports whether a further seed may delay the step for the first time.
 func (t *turn) isOwed() bool {
-	return !t.delayed && len(t.first) > 0 && target{t, aim{kind: FaultPause}}.tries() < maxTries
+	return !t.delayed && len(t.first) > 0 && (t.waits > 0 || target{t, aim{kind: FaultPause}}.tries() < maxTries)
 }
 
 // turns lists the sites in the order in which they were found.
@@ -68,7 +69,7 @@ func (l *turns) get(at site) *turn {
 }
 
 // leftOver names the steps that no pause has delayed.
-func (l *turns) leftOver() (doubts []string) {
+func (l *turns) leftOver(cfg exploreConfig) (doubts []string) {
 	var names []string
 	for _, t := range l.all {
 		if !t.delayed {
@@ -78,8 +79,14 @@ func (l *turns) leftOver() (doubts []string) {
 	if names == nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("no pause has delayed %d of the service's %d steps, so a missing token would pass there. "+
-		"Keep FaultPause, and use Strict, more seeds or a longer WithDuration:\n%s", len(names), len(l.all)-1, strings.Join(names, "\n"))}
+	cure := "Use more seeds or a longer WithDuration, unless they come only at a stop"
+	if !slices.Contains(cfg.faults, FaultPause) {
+		cure = "Keep FaultPause among the faults"
+	} else if !cfg.strict {
+		cure = "Use Strict, which adds seeds for them"
+	}
+	return []string{fmt.Sprintf("no pause has delayed %d of the service's %d steps, so a missing token would pass there. %s:\n%s",
+		len(names), len(l.all)-1, cure, strings.Join(names, "\n"))}
 }
 
 // noteTurn records a step. s.mu is held.
@@ -87,6 +94,9 @@ func (s *Scenario) noteTurn(at step) {
 	t, p, elapsed := s.turns.get(at.site), at.process, time.Since(s.timeline.start)
 	if _, known := t.first[s.baseline]; !known && time.Now().Before(s.faultsEnd) && !p.stopping() {
 		t.first[s.baseline] = elapsed
+		if s.kind == baselineTrial {
+			t.waits = maxTries
+		}
 	}
 	if first, again := p.firstSteps[t]; !again {
 		p.firstSteps[t] = elapsed
@@ -118,6 +128,22 @@ func (in injector) choose(kind Fault) (best target, ok bool) {
 		}
 	}
 	return best, least != nil
+}
+
+// chooseOwed returns the step for which an extra seed waits first. Misses do not count here: a
+// rare job collects them from faults that have less patience.
+func (in injector) chooseOwed() (best *turn) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, t := range in.turns.all {
+		if _, known := t.first[in.baseline]; known && in.extra && !t.delayed && t.waits > 0 && (best == nil || t.waits > best.waits) {
+			best = t
+		}
+	}
+	if best != nil {
+		best.waits--
+	}
+	return best
 }
 
 func prefer(yes bool) int {

@@ -81,7 +81,7 @@ func elusiveSteps() serveFunc {
 func TestStrictNamesTheStepsThatItCannotDelay(t *testing.T) {
 	skipUnderRace(t)
 	out, failed := exploreInChild(t, "elusive_steps", "default", "-test.v")
-	wantOutput(t, out, `WARNING: no pause has delayed 2 of the service's 3 steps.*\n.*turns_test.go.*\n.*turns_test.go`)
+	wantOutput(t, out, `WARNING: no pause has delayed 2 of the service's 3 steps.*there. Use more seeds.*\n.*turns_test.go.*\n.*turns_test.go`)
 	if seeds := strings.Count(out, "--- PASS: TestExploreChild/elusive_steps/"); failed || seeds > 1+3 {
 		t.Errorf("failed is %v after %d seeds:\n%s", failed, seeds, out)
 	}
@@ -96,5 +96,35 @@ func TestSelectedSeedRepeatsThoseThatDecideItsAims(t *testing.T) {
 	out, _ := exploreInChild(t, "log_seed$/^seed=2", "default", "-test.v")
 	if ran := regexp.MustCompile(`run seed \d+`).FindAllString(out, -1); !slices.Equal(ran, []string{"run seed 1", "run seed 2"}) {
 		t.Error(out)
+	}
+}
+
+// Faults mostly wait in vain for a job whose period is longer than their patience.
+func TestStrictWaitsForTheStepsOfARareJob(t *testing.T) {
+	skipUnderRace(t)
+	var delayed [3]atomic.Bool
+	step := func(ctx context.Context, i int) {
+		if begun := time.Now(); testcluster.Step(ctx) == nil && time.Since(begun) > time.Second {
+			delayed[i].Store(true)
+		}
+	}
+	testcluster.Explore(t, func(_ *testing.T, s *testcluster.Scenario) {
+		start := time.Now()
+		s.Run(2, func(ctx context.Context, p *testcluster.Process) error {
+			return client.Lead(ctx, p.Client(), "leader", func(ctx context.Context, _ int64) error {
+				return repeat(ctx, func() {
+					if _ = testcluster.Step(ctx); time.Since(start)%time.Minute > 55*time.Second {
+						step(ctx, 0)
+						step(ctx, 1)
+						step(ctx, 2)
+					}
+				})
+			}, client.WithTTL(2*time.Second))
+		})
+	}, testcluster.Strict(), testcluster.WithDuration(time.Minute), testcluster.WithSeeds(1, 4))
+	for i := range delayed {
+		if !delayed[i].Load() {
+			t.Errorf("no pause has delayed step %d", i)
+		}
 	}
 }

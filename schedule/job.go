@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -63,9 +62,7 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 	j.store = store{client: c, job: name, ttl: recordTTL}
 	var leave func()
 	j.group, leave = joinGroup(ctx, c, name, j.wake)
-	leave = sync.OnceFunc(leave)
-	defer leave()
-	defer context.AfterFunc(ctx, leave)() // a call that only drains is no double of its successor
+	defer atEndOf(ctx, leave)() // a call that only drains is no double of its successor
 	for err == nil {
 		err = j.retry(ctx, j.step)
 	}
@@ -73,6 +70,23 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 		return ctx.Err()
 	}
 	return fmt.Errorf("job %q: %w", name, err)
+}
+
+// atEndOf calls f once: when ctx ends, or else in finish, which returns after f. A sync.Once would
+// wait for f with a mutex, and so stop the virtual time of a test.
+func atEndOf(ctx context.Context, f func()) (finish func()) {
+	done := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(done)
+		f()
+	})
+	return func() {
+		if stop() {
+			f()
+			return
+		}
+		<-done
+	}
 }
 
 // job is one call of Run. Only that call's goroutine changes it, except in upkeepInQueue.

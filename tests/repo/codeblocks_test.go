@@ -29,6 +29,7 @@ var claims = []claim{
 	{page: "README.md", source: "examples/worker/main.go", file: "examples/worker/main_unix_test.go", test: "TestSecondWorkerWaitsAndTakesOver"},
 	{page: "README.md", source: "fence/sqlrow/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", source: "fence/sqlrow/explore_guide_test.go", test: "TestExploreGuide"},
+	{page: "docs/guides/testing.md", prefix: "s.Invariant(", source: "fence/sqlrow/explore_commit_test.go", test: "TestExploreEndsAtTheFirstViolation"},
 	{page: "docs/guides/testing.md", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},
 	{page: "docs/guides/testing.md", source: "testcluster/explore_guide_test.go", test: "TestProgramsOfTheTestingGuide"},
 	{page: "docs/guides/testing.md", language: "text", file: "fence/sqlrow/explore_guide_test.go", test: "TestExploreGuide"},

@@ -61,7 +61,7 @@ func TestStrictAddsSeedsUntilEachStepWasDelayed(t *testing.T) {
 		}, client.WithTTL(2*time.Second)))
 	}, brief(testcluster.Strict())...)
 	// A seed has about six pauses that aim. Random draws would need 170 of them.
-	if len(delayed) != 40 || len(seeds) > 15 {
+	if len(delayed) != 40 || len(seeds) > 7 {
 		t.Errorf("%d seeds have delayed %d steps", len(seeds), len(delayed))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -28,6 +29,7 @@ func (f *fixture) wantSkips(count int64, last time.Duration) {
 
 // mostOverdue samples the job until a time.
 func (f *fixture) mostOverdue(until time.Duration) (most time.Duration) {
+	synctest.Wait() // a job that was just started has its record
 	for ; time.Since(epoch) < until; time.Sleep(23 * time.Second) {
 		most = max(most, time.Duration(f.status().Overdue)*time.Second)
 	}

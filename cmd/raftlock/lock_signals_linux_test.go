@@ -254,7 +254,7 @@ func TestInterruptWhileLeftoversAreEndedEndsTheScript(t *testing.T) {
 	// A background job of sh ignores SIGINT. SIGUSR1 ends it.
 	const script = `(trap ': >ending' TERM; : >ready; while :; do sleep 0.02; done) & until [ -e ready ]; do sleep 0.02; done; exit $0`
 	for _, line := range []string{"lock a", "once a --every 1h"} {
-		for _, code := range []string{"0", "3"} {
+		for _, code := range []string{"3", "0"} { // after its success, once would not run again
 			p := f.raftlock(append(strings.Fields(line), "--ttl", "1h", "--kill-after", "1m", "--linger", "0s", "--", "sh", "-c", script, code)...)
 			p.Dir = t.TempDir()
 			p.start()

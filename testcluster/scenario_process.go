@@ -30,12 +30,16 @@ type Process struct {
 	replaced atomic.Bool
 
 	// The scenario's mutex guards the rest.
-	dice  *rand.Rand
-	fault *injection // the one that it suffers, or nil
+	dice       *rand.Rand
+	fault      *injection // the one that it suffers, or nil
+	lostCommit bool
+	*past      // a pointer keeps Process comparable
+}
 
+// past is what a process has done.
+type past struct {
 	firstSteps map[*turn]time.Duration // since its last fault
 	grants     map[int64]*lockGrant    // all that it has had, by token
-	lostCommit bool
 }
 
 // Name returns "p1", "p2" and so on. A restarted process has a new name.
@@ -95,8 +99,8 @@ func (s *Scenario) startProcess(index int, note string) {
 		return
 	}
 	name := fmt.Sprint("p", len(s.processes)+1)
-	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{}), firstSteps: map[*turn]time.Duration{}}
-	p.grants = map[int64]*lockGrant{}
+	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
+	p.past = &past{map[*turn]time.Duration{}, map[int64]*lockGrant{}}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
 	p.host = s.network.add(httpAddr{name + ".invalid:80", p}, p.locks.machine)
 	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)

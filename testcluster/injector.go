@@ -110,7 +110,11 @@ func (s *Scenario) injectFaults() {
 // open begins with work that happens once, such as a migration, until all of it has had this kind of
 // fault. It is over before a shuffled round of faults would get to it.
 func (in injector) open(kind Fault) {
-	if t, ok := in.choose(kind); ok && !t.repeats && t.tries() == 0 {
+	t, ok := in.choose(kind)
+	in.mu.Lock()
+	ok = ok && !t.repeats && t.tries() == 0
+	in.mu.Unlock()
+	if ok {
 		in.inject(t, in.patience())
 	}
 }

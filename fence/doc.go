@@ -70,8 +70,8 @@
 //     objectStore. The SDK must not retry a conditional put, or the change must
 //     be idempotent.
 //
-// [docs/guides/tokens.md] explains what tokens can and cannot do.
+// [docs/guides/fencing.md] explains what tokens can and cannot do.
 //
 // [docs/guides/stores.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/stores.md
-// [docs/guides/tokens.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/tokens.md
+// [docs/guides/fencing.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/fencing.md
 package fence

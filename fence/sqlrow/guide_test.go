@@ -260,10 +260,12 @@ func checkLockedMigration(t *testing.T, s *shop) {
 
 // checkMaintenance runs the statements that the guide has in its text.
 func checkMaintenance(t *testing.T, s *shop) {
-	page, err := os.ReadFile("../../docs/guides/stores.md")
+	fencing, err := os.ReadFile("../../docs/guides/fencing.md")
+	must(t, err)
+	stores, err := os.ReadFile("../../docs/guides/stores.md")
 	must(t, err)
 	run := func(statement string, args ...any) {
-		if !strings.Contains(string(page), "`"+statement+"`") {
+		if !strings.Contains(string(fencing)+string(stores), "`"+statement+"`") {
 			t.Errorf("the guide lacks %s", statement)
 		}
 		_, err := s.pool.ExecContext(s.ctx, statement, args...)

@@ -14,7 +14,7 @@ func TestEveryOptionIsInTheTableOfItsPage(t *testing.T) {
 	t.Chdir(moduleRoot)
 	for dir, tables := range map[string]string{
 		"client":   section(t, "docs/guides/locks.md", "Options") + section(t, "docs/guides/published-api.md", "Handles and renewers"),
-		"fence":    section(t, "docs/guides/stores.md", "Options"),
+		"fence":    section(t, "docs/guides/fencing.md", "Options"),
 		"mutex":    section(t, "docs/guides/mutex.md", "Options"),
 		"group":    section(t, "docs/guides/groups.md", "Options"),
 		"schedule": section(t, "docs/guides/jobs.md", "Options"),

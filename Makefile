@@ -29,10 +29,13 @@ TUSD := mutex/tusdlock
 # What a stranger has: a module that uses only what is exported.
 STRANGER := examples/stranger
 
+# The tutorial's service has its own module, so that nobody depends on its SQL drivers.
+SERVICE := examples/service
+
 TOOLS := tools
 TOOL  := $(GO) tool -modfile=$(TOOLS)/go.mod
 
-MODULES := . $(TOOLS) $(SQLROW) $(GOCRON) $(TUSD) $(STRANGER) bench
+MODULES := . $(TOOLS) $(SQLROW) $(GOCRON) $(TUSD) $(STRANGER) $(SERVICE) bench
 
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
@@ -61,6 +64,7 @@ test-modules:
 	$(GO) -C $(GOCRON) test -vet=off ./...
 	$(GO) -C $(TUSD) test -vet=off ./...
 	$(GO) -C $(STRANGER) test -vet=off ./...
+	$(GO) -C $(SERVICE) test -vet=off ./...
 	$(GO) -C $(TOOLS) test -vet=off ./release
 
 .PHONY: test-root

@@ -113,7 +113,7 @@ func apiServerFor(t *testing.T, file string) *kubetest.Server {
 }
 
 func TestVolumesInMemoryFitIntoTheMemoryLimit(t *testing.T) {
-	for _, file := range []string{"kubernetes-join.yaml", "../examples/service/kubernetes.yaml", "../examples/service/kubernetes-voter.yaml"} {
+	for _, file := range []string{"kubernetes-join.yaml", "../examples/service/kubernetes.yaml"} {
 		mebibytes := func(before string) int {
 			n, err := strconv.Atoi(inContrib(t, file, before+`(\d+)Mi`)[0])
 			noError(t, err)

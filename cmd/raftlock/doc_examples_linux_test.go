@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -27,7 +28,7 @@ func runInWorkspace(t *testing.T, script string) string {
 	root, err := filepath.Abs("../..")
 	noError(t, err)
 	// The script has a time limit, so compile first.
-	noError(t, exec.CommandContext(t.Context(), "go", "list", "-export", ".", "../../examples/nightly", "../../examples/service").Run())
+	noError(t, exec.CommandContext(t.Context(), "go", "list", "-export", ".", "../../examples/nightly").Run())
 	script = regexp.MustCompile(` \./(cmd|examples)/`).ReplaceAllString(script, " github.com/raftlock/raftlock/$1/")
 	return runScript(t, fmt.Sprintf("export GOWORK=$PWD/go.work GOFLAGS=-ldflags=-w\nroot=%q\ngo work init \"$root\"", root)+userShell+onLoopback(t, script))
 }
@@ -52,34 +53,37 @@ func TestLongPublishedAPIPage(t *testing.T) {
 	wantInOutput(t, output, "writing the report\n", "leader: standalone locks held: 0\n")
 }
 
-// billingPods imitates kubectl with three processes. Their variables and probes come from the manifest.
+// billingPods imitates kubectl with three processes. Their variables and probes come from the manifest,
+// but a SQLite file stands for PostgreSQL, and a takeover does not wait as long.
 const billingPods = `
 manifest=$root/examples/service/kubernetes.yaml
 peers=127.0.0.1:7101,127.0.0.2:7101,127.0.0.3:7101
 apis=(127.0.0.1:8080 127.0.0.2:8080 127.0.0.3:8080) admins=(127.0.0.1:8081 127.0.0.2:8081 127.0.0.3:8081)
+export DATABASE_URL=billing.db
 variables() {
   sed -En 's/.*name: ([A-Z_]+), value: "([^"]*)".*/\1=\2/p' "$manifest" |
-    sed "s/billing-peers:7101/$peers/; s/=:8080/=${apis[$1]}/; s/=:8081/=${admins[$1]}/; s,=/data,=pod$1,; s,=/secret,=secret,"
+    sed "s/billing-peers:7101/$peers/; s/=:8080/=${apis[$1]}/; s/=:8081/=${admins[$1]}/; s,=/data,=pod$1,; s,=/secret,=secret,; s/GRACE=1m/GRACE=15s/"
 }
 probe() { for admin in ${admins[@]}; do retry curl -fs $admin$(sed -n "/$1/{n;s/.*path: \(.*\),.*/\1/p}" "$manifest"); done; }
-go build ./examples/service
+start() { pods=(); for i in 0 1 2; do env $(variables $i) RAFTLOCK_DEFAULT_TTL=5s PAGE_PASSWORD=demo ./service & pods+=($!); done; probe livenessProbe; }
+bill() { retry curl -fs -X PUT ${apis[$1]}/bills/ada/$2; }
 kubectl() {
   case "$*" in
-  "create secret generic $(sed -n 's/.*secretName: \(.*\)}}/\1/p' "$manifest") --from-file=secret="*) mkdir secret; cp ${5##*=} secret/secret;;
-  "apply -f examples/service/kubernetes.yaml")
-    for i in 0 1 2; do env $(variables $i) PAGE_PASSWORD=demo ./service & pods+=($!); done
-    probe livenessProbe;;
-  "exec deploy/billing -- /raftlock "*) retry env $(variables 0) raftlock "${@:5}";;
+  "create secret generic $(sed -n 's/.*secretName: \(.*\)}}/\1/p' "$manifest") --from-file=secret="*)
+    [ $6 = "--from-literal=$(sed -n 's/.*name: DATABASE_URL.*key: \(.*\)}}}/\1/p' "$manifest")=billing.db" ]
+    mkdir secret; cp ${5##*=} secret/secret;;
+  "apply -f examples/service/kubernetes.yaml") start;;
+  "delete pods -l app=billing "*) kill -9 ${pods[@]}; wait; rm -r pod[012]; start;;
   "rollout status deploy/billing") probe readinessProbe;;
   *) echo "the test does not know: kubectl $*"; return 1;;
   esac
 }
 `
 
-// serviceShows waits until the page and the metrics of an instance have both jobs.
+// serviceShows waits until the page and the metrics of an instance have the job.
 const serviceShows = `
-has_jobs() { curl -fs -u admin:demo "$1" >answer && grep -q reminders answer && grep -q statements answer; }
-shows_jobs() { retry has_jobs "$1/locks?format=json"; retry has_jobs $1/metrics; }
+has_job() { curl -fs -u admin:demo "$1" >answer && grep -q billing/report answer; }
+shows_job() { retry has_job "$1/locks?format=json"; retry has_job $1/metrics; }
 `
 
 func TestLongFirstStepsPage(t *testing.T) {
@@ -90,18 +94,24 @@ func TestLongFirstStepsPage(t *testing.T) {
 	if len(blocks) != 4 {
 		t.Fatalf("the page has %d shell blocks, and the test knows 4", len(blocks))
 	}
+	program := filepath.Join(t.TempDir(), "service") // go run would write its data into the checkout
+	if out, err := exec.CommandContext(t.Context(), "go", "-C", "../../examples/service", "build", "-ldflags=-w", "-o", program).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	setup := fmt.Sprintf("ln -s %q service", program) + serviceShows
 	t.Run("laptop", func(t *testing.T) {
 		const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 RAFTLOCK_ENDPOINTS=127.0.0.1:7001\n"
-		output := runInWorkspace(t, defaults+serviceShows+pasted(blocks[0])+"shows_jobs 127.0.0.1:8081\n"+blocks[1]+"interrupt")
-		wantInOutput(t, output, "billed\n", "sending reminders", "statements .*Berlin")
+		start := strings.Replace(blocks[0], "go -C examples/service run .", "./service", 1)
+		output := runInWorkspace(t, setup+defaults+pasted(start)+"shows_job 127.0.0.1:8081\n"+blocks[1]+"interrupt")
+		wantInOutput(t, output, "bill 1\nbill 2\n", "writing the report", "billing/report .*Berlin")
 	})
 	t.Run("Kubernetes", func(t *testing.T) {
-		api := "export " + exportable(apiServerFor(t, "../examples/service/kubernetes.yaml").Env()) + "\n"
-		t.Log(runInWorkspace(t, api+serviceShows+billingPods+blocks[2]+pasted(blocks[3])+`
-for i in 0 1 2; do retry curl -fs -X POST ${apis[i]}/bills/ada; shows_jobs ${admins[i]}; done
-shows 1 http://
-curl -fsSL -o page "$(grep -om1 'http://[^ ]*' screen)"
-interrupt
-kill -9 ${pods[@]}; wait`))
+		output := runInWorkspace(t, setup+billingPods+blocks[2]+`
+for i in 0 1 2; do bill $i order-$i >>bills & requests+=($!); shows_job ${admins[i]}; done
+wait ${requests[@]}
+`+blocks[3]+`
+bill 0 next >>bills; echo all: $(sort bills)
+for pod in ${pods[@]}; do kill $pod; wait $pod; done`)
+		wantInOutput(t, output, "all: bill 1 bill 2 bill 3 bill 4\n")
 	})
 }

@@ -1,4 +1,4 @@
-// Command nightly is the program of README.md. Each instance takes a lock at its start. Then one of
+// Command nightly is a small program that embeds raftlock. Each instance takes a lock at its start. Then one of
 // them writes a report at 2:00 UTC, or at the times of SCHEDULE. This starts a single instance:
 //
 //	RAFTLOCK_STANDALONE=true SCHEDULE='@every 2s' go run ./examples/nightly

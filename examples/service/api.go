@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,53 +10,62 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/pace"
 )
 
-type billFunc func(ctx context.Context, customer string, token int64) error
-
-// apiHandler bills a customer under that customer's lock.
-func apiHandler(locks client.RaftLockClient, bill billFunc) http.Handler {
+func (s service) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /bills/{customer}", func(w http.ResponseWriter, r *http.Request) {
-		customer := r.PathValue("customer")
-		err := client.Do(r.Context(), locks, "bills/"+customer, func(ctx context.Context, token int64) error {
-			return bill(ctx, customer, token)
-		}, client.WithWait(10*time.Second))
+	mux.HandleFunc("PUT /bills/{customer}/{order}", func(w http.ResponseWriter, r *http.Request) {
+		number, err := s.bill(r.Context(), r.PathValue("customer"), r.PathValue("order"))
 		switch {
 		case err == nil:
-			fmt.Fprintln(w, "billed")
-		case errors.Is(err, client.ErrLockLost):
-			http.Error(w, "billing was interrupted: check the result", http.StatusInternalServerError)
-		case errors.Is(err, context.Canceled): // the caller has gone
-			http.Error(w, "billing was cancelled", http.StatusServiceUnavailable)
+			render(r.Context(), w, number)
 		case errors.Is(err, client.ErrLockHeld):
-			http.Error(w, "this customer is being billed", http.StatusConflict)
+			http.Error(w, "this customer is busy: try again", http.StatusConflict)
+		case errors.Is(err, client.ErrLockLost), errors.Is(err, fence.ErrStale):
+			http.Error(w, "another instance took over: try again", http.StatusConflict)
 		case errors.Is(err, client.ErrInvalidArgument):
 			http.Error(w, "invalid customer", http.StatusBadRequest)
-		case errors.Is(err, client.ErrOverloaded):
-			http.Error(w, "too busy: try again later", http.StatusServiceUnavailable)
-		default: // an outage, a very busy host, or bill has failed
-			slog.Warn("billing failed", "customer", customer, "error", err)
-			http.Error(w, "billing did not finish", http.StatusServiceUnavailable)
+		default: // an overload, or an outage of the locks or the database
+			slog.Warn("billing failed", "path", r.URL.Path, "error", err)
+			http.Error(w, "unavailable: try again later", http.StatusServiceUnavailable)
 		}
 	})
 	return mux
 }
 
-// writeBill stands for your work. It must stop when ctx ends: the lock may be lost. Send the
-// token with each read and write, and let the database refuse smaller ones (see package fence).
-// In a traffic spike, pace keeps it from delaying the cluster's heartbeats and the renewals of locks.
-func writeBill(ctx context.Context, customer string, token int64) error {
-	if err := pace.Wait(ctx); err != nil { // many requests can get their locks at once
-		return err
+// bill returns the number of an order's bill. A customer's bills are numbered without gaps.
+func (s service) bill(ctx context.Context, customer, order string) (number int64, err error) {
+	lock := "billing/customers/" + customer
+	err = client.Do(ctx, s.locks, lock, func(ctx context.Context, token int64) error {
+		return s.fenced.Tx(ctx, lock, token, func(tx *sql.Tx) (err error) {
+			number, err = storeBill(ctx, tx, customer, order)
+			return err
+		})
+	}, client.WithWait(10*time.Second))
+	return number, err
+}
+
+// storeBill is idempotent, because a request that has failed may still have stored its bill.
+func storeBill(ctx context.Context, tx *sql.Tx, customer, order string) (number int64, err error) {
+	err = tx.QueryRowContext(ctx, "SELECT number FROM bills WHERE customer = $1 AND order_id = $2", customer, order).Scan(&number)
+	if !errors.Is(err, sql.ErrNoRows) {
+		return number, err
 	}
-	slog.Info("billing begins", "customer", customer, "token", token)
-	defer slog.Info("billing ends", "customer", customer)
-	select {
-	case <-time.After(500 * time.Millisecond):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := tx.QueryRowContext(ctx, "SELECT coalesce(max(number), 0) + 1 FROM bills WHERE customer = $1", customer).Scan(&number); err != nil {
+		return 0, err
 	}
+	_, err = tx.ExecContext(ctx, "INSERT INTO bills (customer, order_id, number) VALUES ($1, $2, $3)", customer, order, number)
+	return number, err
+}
+
+// render stands for work that needs much CPU, such as making a PDF. In a traffic spike, pace
+// keeps it from delaying the cluster's heartbeats and the renewals of locks.
+func render(ctx context.Context, w http.ResponseWriter, number int64) {
+	if err := pace.Wait(ctx); err != nil {
+		http.Error(w, "too busy: try again later", http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "bill", number)
 }

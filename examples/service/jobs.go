@@ -2,35 +2,26 @@ package main
 
 import (
 	"context"
+	"database/sql"
 	"log/slog"
 	"time"
 
-	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/schedule"
 )
 
-type job struct {
-	name, when string
-	work       func(ctx context.Context, due time.Time, token int64) error
+// runReports is called on every instance. It returns when ctx has ended, and the current run has finished.
+func (s service) runReports(ctx context.Context) error {
+	const name, when = "billing/report", "CRON_TZ=Europe/Berlin 0 2 * * *"
+	return schedule.Run(ctx, s.locks, name, when, func(ctx context.Context, due time.Time, token int64) error {
+		_, err := s.fenced.Once(ctx, name, token, due, func(tx *sql.Tx) error {
+			return storeReport(ctx, tx, due)
+		})
+		return err
+	}, schedule.WithDrain(drain))
 }
 
-var jobs = []job{
-	{"billing/reminders", "CRON_TZ=Europe/Berlin 0 9 * * MON-FRI", sendReminders},
-	{"billing/statements", "CRON_TZ=Europe/Berlin 0 18 L * *", writeStatements}, // on the last day of a month
-}
-
-// run is called on every instance. It returns when ctx has ended, and the current run has finished.
-func (j job) run(ctx context.Context, locks client.RaftLockClient) error {
-	return schedule.Run(ctx, locks, j.name, j.when, j.work, schedule.WithDrain(drain), schedule.WithMaxAttempts(5))
-}
-
-// sendReminders stands for your work. A run may be repeated, so store due with its result.
-func sendReminders(_ context.Context, due time.Time, token int64) error {
-	slog.Info("sending reminders", "due", due, "token", token)
-	return nil
-}
-
-func writeStatements(_ context.Context, due time.Time, token int64) error {
-	slog.Info("writing statements", "due", due, "token", token)
-	return nil
+func storeReport(ctx context.Context, tx *sql.Tx, due time.Time) error {
+	slog.Info("writing the report", "due", due)
+	_, err := tx.ExecContext(ctx, "INSERT INTO reports (due, bills) SELECT $1, count(*) FROM bills", due.Format(time.RFC3339))
+	return err
 }

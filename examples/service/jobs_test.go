@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,20 +10,21 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// Virtual time begins on Saturday, 1 January 2000.
-func TestRemindersGoOutOnWeekdaysInBerlinTime(t *testing.T) {
+// Virtual time begins on 1 January 2000, at 00:00 UTC.
+func TestReportIsWrittenEachNightInBerlinTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 4*24*time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), 48*time.Hour)
 		defer cancel()
-		var sent []string
-		reminders := jobs[0]
-		reminders.work = func(_ context.Context, due time.Time, _ int64) error {
-			sent = append(sent, due.Format("Mon 15:04 MST"))
-			return nil
+		s, db := newService(t, testcluster.New(t, 1).Client())
+		if err := s.runReports(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
 		}
-		err := reminders.run(ctx, testcluster.New(t, 1).Client())
-		if !errors.Is(err, context.DeadlineExceeded) || !slices.Equal(sent, []string{"Mon 09:00 CET", "Tue 09:00 CET"}) {
-			t.Errorf("sent at %q, error %v", sent, err)
+		var dues string
+		if err := db.QueryRow("SELECT group_concat(due, ' ') FROM reports").Scan(&dues); err != nil {
+			t.Fatal(err)
+		}
+		if dues != "2000-01-01T02:00:00+01:00 2000-01-02T02:00:00+01:00" {
+			t.Errorf("there are reports for %s", dues)
 		}
 	})
 }

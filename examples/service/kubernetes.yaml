@@ -21,30 +21,6 @@ spec:
     - {name: locks, port: 7101}
     - {name: admin, port: 8081}
 ---
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: billing
----
-# The arbiter is one Lease, which the first pod creates.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  name: billing-arbiter
-rules:
-  - apiGroups: [coordination.k8s.io]
-    resources: [leases]
-    resourceNames: [billing]
-    verbs: [get, create, update]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  name: billing-arbiter
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: billing-arbiter}
-subjects:
-  - {kind: ServiceAccount, name: billing}
----
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -59,7 +35,7 @@ kind: Deployment
 metadata:
   name: billing
 spec:
-  # Two also survive a failure, but only while the API server is up.
+  # Two also survive a failure, but only while the database is up.
   replicas: 3
   minReadySeconds: 15
   strategy:
@@ -75,8 +51,7 @@ spec:
         config.linkerd.io/skip-inbound-ports: "7101"
         config.linkerd.io/skip-outbound-ports: "7101"
     spec:
-      serviceAccountName: billing
-      automountServiceAccountToken: true
+      automountServiceAccountToken: false
       # 5 s of preStop, the service's drain of 20 s, and 40 s for raftlock.
       terminationGracePeriodSeconds: 65
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
@@ -96,8 +71,9 @@ spec:
             - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
             - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
             - {name: RAFTLOCK_EPHEMERAL, value: "true"} # the emptyDir goes with its pod
-            - {name: RAFTLOCK_ARBITER, value: "kubernetes:billing"}
-            # Locks stop if the API server is down for longer. A lost quorum also takes this long to heal.
+            # PostgreSQL has the bills, and is the arbiter.
+            - {name: DATABASE_URL, valueFrom: {secretKeyRef: {name: billing-secret, key: database-url}}}
+            # Locks stop if the database is down for longer. A lost quorum also takes this long to heal.
             - {name: RAFTLOCK_ARBITER_GRACE, value: "1m"}
             - {name: API_ADDR, value: ":8080"}
             - {name: ADMIN_ADDR, value: ":8081"}

@@ -28,11 +28,11 @@ func TestLongGoGetAndGoInstall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fillModuleCache(t)
+	fillModuleCache(t, ".")
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod":  fmt.Sprintf("module example.com/user\n\nreplace %s => %q\n", module, root),
-		"main.go": readText(t, "examples/nightly/main.go"), // the program of README.md
+		"main.go": readText(t, "examples/nightly/main.go"), // it imports the packages of that go get
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -55,19 +55,7 @@ func TestLongGoGetAndGoInstall(t *testing.T) {
 	run(filepath.Join(dir, "raftlock"), "demo")
 }
 
-// first-steps.md says to copy the example. Go refuses internal packages in another module.
-func TestExampleServiceImportsNothingInternal(t *testing.T) {
-	t.Chdir(moduleRoot)
-	for _, p := range modulePackages(t) {
-		for _, dep := range slices.Concat(p.Imports, p.TestImports, p.XTestImports) {
-			if p.name == "examples/service" && strings.Contains(dep, "/internal/") {
-				t.Errorf("the example imports %s", dep)
-			}
-		}
-	}
-}
-
-// TestLongCopiedServiceBuilds runs the tests of a copy of the example, and the builds of its Dockerfile.
+// TestLongCopiedServiceBuilds runs a test of a copy of the example, and the builds of its Dockerfile.
 func TestLongCopiedServiceBuilds(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Chdir(moduleRoot)
@@ -75,12 +63,12 @@ func TestLongCopiedServiceBuilds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fillModuleCache(t)
+	fillModuleCache(t, ".", "examples/service")
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("examples/service")); err != nil {
 		t.Fatal(err)
 	}
-	script := fmt.Sprintf("go mod init billing; go mod edit -replace %s=%q; go get -t .; go test .\n", module, root)
+	script := fmt.Sprintf("go mod edit -module billing -replace %s=%q; go test -run TestAnswers .\n", module, root)
 	for _, step := range regexp.MustCompile(`(?m)^(?:ARG (.*)|RUN (.*go build.*))$`).FindAllStringSubmatch(readText(t, "examples/service/Dockerfile"), -1) {
 		// Without these two settings, the build cache has the libraries already.
 		script += step[1] + strings.NewReplacer(" /out/", " out/", "CGO_ENABLED=0 ", "", " -trimpath", "").Replace(step[2]) + "\n"
@@ -95,11 +83,13 @@ func TestLongCopiedServiceBuilds(t *testing.T) {
 
 // fillModuleCache fetches what go get reads and a build does not: the go.mod files of the
 // whole graph, and the modules for other systems. With a full cache, it needs no network.
-func fillModuleCache(t *testing.T) {
+func fillModuleCache(t *testing.T, modules ...string) {
 	t.Helper()
-	for _, verb := range []string{"graph", "download"} {
-		if out, err := exec.CommandContext(t.Context(), "go", "mod", verb).CombinedOutput(); err != nil {
-			t.Fatalf("go mod %s: %v\n%s", verb, err, out)
+	for _, dir := range modules {
+		for _, verb := range []string{"graph", "download"} {
+			if out, err := exec.CommandContext(t.Context(), "go", "-C", dir, "mod", verb).CombinedOutput(); err != nil {
+				t.Fatalf("go mod %s: %v\n%s", verb, err, out)
+			}
 		}
 	}
 }

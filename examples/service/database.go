@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"strings"
+
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+	_ "modernc.org/sqlite"             // the driver "sqlite", in pure Go
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/fence"
+)
+
+// sqliteOptions let writers wait for each other.
+const sqliteOptions = "?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
+
+// openDatabase opens PostgreSQL for a URL such as postgres://user:password@host/billing, and otherwise a SQLite file.
+func openDatabase(url string) (*sql.DB, fence.Dialect, error) {
+	driver, source, dialect := "pgx", url, fence.PostgreSQL
+	if !strings.Contains(url, "://") {
+		driver, source, dialect = "sqlite", "file:"+url+sqliteOptions, fence.SQLite
+	}
+	db, err := sql.Open(driver, source)
+	if err == nil {
+		db.SetMaxOpenConns(20)
+	}
+	return db, dialect, err
+}
+
+const schema = `
+CREATE TABLE IF NOT EXISTS bills (customer TEXT NOT NULL, order_id TEXT NOT NULL, number BIGINT NOT NULL);
+CREATE INDEX IF NOT EXISTS bills_by_customer ON bills (customer, number);
+CREATE TABLE IF NOT EXISTS reports (due TEXT NOT NULL, bills BIGINT NOT NULL)`
+
+// migrate creates the tables. The instances take turns.
+func (s service) migrate(ctx context.Context) error {
+	if err := s.fenced.CreateTable(ctx); err != nil {
+		return err
+	}
+	return client.Do(ctx, s.locks, "billing/schema", func(ctx context.Context, token int64) error {
+		return s.fenced.Tx(ctx, "billing/schema", token, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, schema)
+			return err
+		})
+	})
+}

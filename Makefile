@@ -59,8 +59,11 @@ test: test-modules ## run go test ./..., and the tests of the adapters and examp
 	$(GO) test ./...
 
 .PHONY: test-modules
-test-modules:
+test-modules: test-small-modules
 	$(GO) -C $(SQLROW) test -vet=off ./...
+
+.PHONY: test-small-modules
+test-small-modules:
 	$(GO) -C $(GOCRON) test -vet=off ./...
 	$(GO) -C $(TUSD) test -vet=off ./...
 	$(GO) -C $(STRANGER) test -vet=off ./...
@@ -76,8 +79,8 @@ test-install: ## run the demo from a release archive, and after go install from 
 	scripts/test-install.sh
 
 .PHONY: stores
-stores: ## test fence.DB and docs/guides/stores.md on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
-	$(GO) -C $(SQLROW) test -vet=off . -servers
+stores: ## test fence.DB and its guides on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
+	$(GO) -C $(SQLROW) test -vet=off -timeout 20m . -servers
 
 .PHONY: stores-galera
 stores-galera: ## test fence.DB on two Galera nodes (needs Debian's mariadb-server, galera-4 and rsync)

@@ -30,7 +30,7 @@ func runInWorkspace(t *testing.T, script string) string {
 	// The script has a time limit, so compile first.
 	noError(t, exec.CommandContext(t.Context(), "go", "list", "-export", ".", "../../examples/nightly").Run())
 	script = regexp.MustCompile(` \./(cmd|examples)/`).ReplaceAllString(script, " github.com/raftlock/raftlock/$1/")
-	return runScript(t, fmt.Sprintf("export GOWORK=$PWD/go.work GOFLAGS=-ldflags=-w\nroot=%q\ngo work init \"$root\"", root)+userShell+onLoopback(t, script))
+	return runScript(t, fmt.Sprintf("export GOWORK=$PWD/go.work GOFLAGS=\"${GOFLAGS:-} -ldflags=-w\"\nroot=%q\ngo work init \"$root\"", root)+userShell+onLoopback(t, script))
 }
 
 func TestLongReadmeRunsOneInstanceAndThreeTwice(t *testing.T) {

@@ -16,8 +16,9 @@
 //
 //   - If deadlines interrupt the work of two consecutive callers that had to wait, the Set notes
 //     how much time they had. Until the queue is empty, a caller of [Set.Do] with less than twice
-//     that time left can be overtaken, at most 16 times. Slow work, a long queue, or a single
-//     timeout do not cause this.
+//     that time left can be overtaken, at most 16 times, by callers that have more but are also
+//     close to their deadlines. That margin shrinks with each finished use. Slow work, a long
+//     queue, or a single timeout do not cause this.
 //   - Behind a wrapper of the client, a caller that inherits another caller's request first
 //     verifies the grant with one call. If it times out there, the next turn skips callers with
 //     less than twice the duration of that call left.

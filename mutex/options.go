@@ -42,6 +42,7 @@ type options struct {
 //   - A call with [client.NoWait] sees a kept lock as held. Only [Set.TryLock] asks for its
 //     release.
 //   - A crashed process blocks all of its kept locks for one TTL.
+//   - A forced release is noticed only at the next renewal.
 //
 // Under a policy, the Set needs the "look" permission to learn of waiters. Without it, each grant
 // is released after a second.

@@ -31,10 +31,25 @@ const releaseGrace = 5 * time.Second
 // Set is a collection of named mutexes. Each one uses the cluster's lock of the same name, and is
 // not reentrant. A Set is safe for concurrent use.
 //
-// All callers of a name share one request to the cluster. This matters if your client reads
-// credentials from the context: the Set uses the context values of a current waiter or holder, or
-// of the last one. If the cluster rejects those for a renewal or release, the Set retries with the
-// values that acquired the lock.
+// All callers of a name share one request to the cluster, which keeps its queue position as long as
+// any of them waits. If the process freezes, the position lapses about 2 s after the last deadline
+// that the Set knew when it asked. It does not lapse if one of those callers had no deadline.
+//
+// The shared request matters if your client reads credentials from the context. Suppose that the
+// Set sends it with Alice's context values. If Alice gives up, Bob gets that grant.
+//
+//   - The policy does not check Bob. If you rely on that check, use client.Do, or one Set for each
+//     identity.
+//   - Credentials must outlive their caller. The Set renews and releases with Bob's values. If the
+//     cluster rejects them, it tries Alice's, which must still be valid.
+//   - With [Keep], they must stay valid while the lock is kept, because an idle lock uses the values
+//     of its last caller. Do not pass a context that your framework reuses: with gin, pass
+//     c.Request.Context().
+//
+// A wrapper of the client might choose the lock's name or the cluster from the context. So behind
+// any wrapper, including oteltrace, Bob first renews Alice's grant with his own context, and
+// requests a new one if that fails. Keep skips this check, so with Keep, never choose the name or
+// the cluster from the context.
 type Set struct {
 	options
 	locks    client.RaftLockClient
@@ -186,7 +201,8 @@ func (s *Set) lockedUse(name string) (*use, error) {
 // pending when ctx ends, Close waits up to 5 s more and returns nil. Unfinished releases continue
 // in the background.
 //
-// Close may be called again. It does not close the client.
+// Close may be called again. It does not close the client. If you close an embedded member first,
+// the Set releases its idle locks, and the member waits up to 3 s for work whose context has ended.
 func (s *Set) Close(ctx context.Context) error {
 	for _, u := range s.shut() {
 		u.cancel(ErrClosed)

@@ -1,7 +1,7 @@
-// Package recipes has the programs of [docs/guides/recipes.md]. Its tests run each of them on
-// several instances.
+// Package recipes has solutions to copy. Its tests run each of them on several instances.
+// [docs/guides/locks.md] explains the calls and options that they use.
 //
-// [docs/guides/recipes.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/recipes.md
+// [docs/guides/locks.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md
 package recipes
 
 import (
@@ -17,6 +17,14 @@ import (
 type Work = func(ctx context.Context, token int64) error
 
 // Nightly is called on every machine at 2:00 UTC, and at its start.
+//
+// It is for a program that another scheduler starts. Otherwise use schedule.Run. The lock's name
+// contains the date on which the job was last due. So a start at 1:00 catches up on a missed night,
+// and does not suppress the run at 2:00. After an error, back off and call it again with the same now.
+//
+// If a machine dies before the success is recorded, another one starts the job again after the TTL.
+//
+// Do not use it alone for a job that must never run twice: commit its result with fence.DB.Once.
 func Nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, report Work) error {
 	due := now.UTC().Add(-2 * time.Hour).Format(time.DateOnly) // the date of the last 2:00 UTC
 	_, err := client.Once(ctx, locks, "report/"+due, 48*time.Hour, report)
@@ -24,6 +32,15 @@ func Nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, re
 }
 
 // Schedule runs on every instance. One of them at a time calls serve.
+//
+// When that instance loses the lock, the context of serve ends, and Lead queues again. An instance
+// that does not lead must refuse requests.
+//
+// If a machine dies, the next instance leads after 10 s.
+//
+// Do not use it with an "is leader" flag that serve sets and clears. The flag stays set while the
+// work is stopping, and another instance may lead by then: use group.Election.IsLeader. Do not
+// call Lead for each shard either, which puts all shards on the first instance: use group.Spread.
 func Schedule(ctx context.Context, locks client.RaftLockClient, self string, serve Work) error {
 	return client.Lead(ctx, locks, "scheduler", serve,
 		client.WithTTL(10*time.Second),
@@ -31,6 +48,10 @@ func Schedule(ctx context.Context, locks client.RaftLockClient, self string, ser
 }
 
 // Follow calls found with the address of each new leader, and with "" while nobody leads.
+//
+// If a machine dies while it leads, Follow reports its address until the lock expires.
+//
+// Do not use it to decide who may write: what Watch reports may already be outdated.
 func Follow(ctx context.Context, locks client.RaftLockClient, found func(address string)) {
 	for leader, err := range client.Watch(ctx, locks, "scheduler") {
 		if err != nil {
@@ -42,11 +63,19 @@ func Follow(ctx context.Context, locks client.RaftLockClient, found func(address
 }
 
 // Encode calls encode when fewer than five others do, on all machines together.
+//
+// If a machine dies, its permits are freed after the TTL.
+//
+// Do not use it if your database must reject every holder that has lost its permit. Use five locks.
 func Encode(ctx context.Context, locks client.RaftLockClient, encode Work) error {
 	return client.Do(ctx, locks, "encoder", encode, client.Permits(1, 5))
 }
 
 // Transfer calls move while it holds both accounts.
+//
+// If a machine dies, other transfers with these accounts fail with ErrTimeout for one TTL.
+//
+// Do not use it if both accounts are rows of one database. Use its row locks.
 func Transfer(ctx context.Context, locks client.RaftLockClient, from, to string, move Work) error {
 	return client.Do(ctx, locks, "account/"+from, move,
 		client.And("account/"+to),
@@ -54,6 +83,10 @@ func Transfer(ctx context.Context, locks client.RaftLockClient, from, to string,
 }
 
 // Reserve has 5 s for the wait and the work together. It leaves at least 3 s of that to the work.
+//
+// If a machine dies while it holds the lock, other calls fail with ErrLockHeld for one TTL.
+//
+// Do not use it for hundreds of callers in one process. Use a mutex.Set.
 func Reserve(ctx context.Context, locks client.RaftLockClient, reserve Work) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -61,6 +94,14 @@ func Reserve(ctx context.Context, locks client.RaftLockClient, reserve Work) err
 }
 
 // Migrate is called by every instance at its start. up applies the migrations that are missing.
+//
+// In up, call your migration tool with the context that up gets. Start serving only if Migrate
+// returns nil.
+//
+// If a machine dies, the next instance takes over after the TTL. So put each migration and its
+// version number into one transaction.
+//
+// Do not use it if your tool can take a lock in the database, which is safer.
 func Migrate(ctx context.Context, locks client.RaftLockClient, up Work) error {
 	return client.Do(ctx, locks, "migrations", up,
 		client.WithWait(time.Hour),

@@ -16,29 +16,22 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// Each Go program of the page is one of this package. The tests of its shell lines are
-// in cmd/raftlock.
-func TestPageShowsThesePrograms(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/recipes.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestRecipesAreShortAndNameTheirLimits(t *testing.T) {
 	source, err := os.ReadFile("recipes.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	programs := regexp.MustCompile("(?ms)^```go\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
-	for _, program := range programs {
-		if !strings.Contains(string(source), program[1]) || strings.Count(program[1], "\n") > 15 {
-			t.Errorf("this program is not in recipes.go, or has more than 15 lines:\n%s", program[1])
+	recipes := regexp.MustCompile(`(?m)((?:^//.*\n)+)(func (?s:.*?)^}\n)`).FindAllStringSubmatch(string(source), -1)
+	if have := strings.Count(string(source), "\nfunc "); len(recipes) != have {
+		t.Errorf("%d of %d recipes have a comment", len(recipes), have)
+	}
+	for _, recipe := range recipes {
+		comment, code := recipe[1], recipe[2]
+		if strings.Count(code, "\n") > 14 {
+			t.Errorf("this recipe has more than 14 lines:\n%s", code)
 		}
-	}
-	if have := strings.Count(string(source), "\nfunc "); len(programs) != have {
-		t.Errorf("the page shows %d of %d programs", len(programs), have)
-	}
-	for _, recipe := range strings.Split(string(page), "\n## ")[1:] {
-		if !strings.Contains(recipe, "**If a machine dies") || !strings.Contains(recipe, "**Do not use it") {
-			t.Errorf("this recipe does not say when not to use it, and what happens when a machine dies:\n%s", recipe)
+		if !strings.Contains(comment, "If a machine dies") || !strings.Contains(comment, "Do not use it") {
+			t.Errorf("this recipe does not say when not to use it, and what happens when a machine dies:\n%s", recipe[0])
 		}
 	}
 }

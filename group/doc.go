@@ -20,5 +20,21 @@
 //
 // [docs/guides/groups.md] is the guide.
 //
+// # Limits of Spread
+//
+//   - Items have no weights. Put heavy items into a group of their own, or use [WithPlacement].
+//   - A move transfers no state. Save a checkpoint when the work stops, and load it when it starts.
+//   - There is no quarantine: an item that crashes its process moves on and crashes the next
+//     instance. Remove it from the list. To detect it, count each item's unclean exits in your
+//     store, and return an error above a threshold. Or run risky work in a child process.
+//   - Work that hangs, or fails after varying times of over a minute, can count as healthy. Put
+//     shorter timeouts on its startup and on its calls.
+//   - If most instances are broken, their items stay with them. With [WithSticky], the alert
+//     RaftlockItemsUnowned then fires only if all work of an instance with several items fails. So
+//     alert on the errors that [OnError] receives.
+//   - An instance announces its failing items in a Bloom filter. With hundreds of them, false
+//     positives delay the start of some healthy items, and keep those from being rebalanced. Fix or
+//     remove the failing items.
+//
 // [docs/guides/groups.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/groups.md
 package group

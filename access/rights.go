@@ -16,6 +16,10 @@ import (
 // It is called once per call, and again when Rights.Changed is closed. It must be safe for
 // concurrent use, and should not block. ctx carries the call's gRPC metadata, and any values that
 // the server's interceptors have added.
+//
+// It sees every remote call. Unary gRPC interceptors do not if you set Stream to client.StreamOn.
+// A proxy that checks method names must treat /raftlock.Calls/Open like Acquire, Release and Renew,
+// or refuse it.
 type Func func(ctx context.Context, call Call) (Rights, error)
 
 // Call describes a remote call that is about to be authorized.

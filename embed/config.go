@@ -135,7 +135,8 @@ type Config struct {
 	// they need no certificate files. Create it with `raftlock secret`. The peer and client ports
 	// then require TLS 1.3 and a certificate. Authorize does not apply to callers that have the
 	// secret. To rotate it, list several secrets, separated by commas: the first signs
-	// certificates, and all are trusted.
+	// certificates, and all are trusted. A byte order mark, quotes, and comments that begin with #
+	// are ignored.
 	Secret string
 	// CertificateHosts adds host names or IP addresses to the certificate derived from Secret, such
 	// as that of a load balancer. HTTPS callers need them to verify the certificate. An entry may

@@ -169,7 +169,7 @@ func TestLongFixedDeploymentPage(t *testing.T) {
 	}
 	contrib, err := filepath.Abs("../../contrib")
 	noError(t, err)
-	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Certificate files"))[0]
+	setup := fmt.Sprintf("ln -s %q contrib\n", contrib) + shellBlocksIn(sectionOf(t, "../../docs/guides/certificates.md", "Certificate files"))[0]
 
 	t.Run("Kubernetes", func(t *testing.T) {
 		t.Parallel()
@@ -465,5 +465,5 @@ func TestLongCertificatesPage(t *testing.T) {
 		t.Skip("needs OpenSSL 3")
 	}
 	policy := shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Permissions"))[:1]
-	wantInOutput(t, runOnThreeMembers(t, append(policy, shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Certificate files"))...)), `\nstdout\nallowed\nMEMBER `)
+	wantInOutput(t, runOnThreeMembers(t, append(policy, shellBlocksIn(sectionOf(t, "../../docs/guides/certificates.md", "Certificate files"))...)), `\nstdout\nallowed\nMEMBER `)
 }

@@ -66,7 +66,7 @@ var claims = []claim{
 	{page: "docs/guides/disasters.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
 	{page: "docs/guides/fixed-members.md", section: "Deployment", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDeploymentPage"},
 	{page: "docs/guides/fixed-members.md", section: "Disaster recovery", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDisastersPage"},
-	{page: "docs/guides/security.md", section: "Certificate files", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongCertificatesPage"},
+	{page: "docs/guides/certificates.md", section: "Certificate files", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongCertificatesPage"},
 	{page: "docs/guides/security.md", section: "Permissions", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongSecurityPage"},
 	{page: "docs/guides/security.md", source: "embed/example_access_test.go", test: "TestProgramOfTheSecurityPage"},
 	{page: "docs/guides/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},

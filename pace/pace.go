@@ -26,7 +26,8 @@
 // It notices that within a second or two, and then lets all work pass for up to a minute, so that
 // they cannot starve it. Pieces of work that compute for 100 ms or more can have the same effect.
 // Call Wait in such loops too, every few milliseconds. Avoid it under a mutex or a lock that many
-// requests share, because each of them would then wait for the whole backlog.
+// requests share, because each of them would then wait for the whole backlog. Call it before you
+// take that lock instead.
 package pace
 
 import (

@@ -54,12 +54,16 @@ type Config struct {
 	// A shorter tick detects a failed leader sooner, but costs more when idle. It may be shorter
 	// than the round trip between members. A longer tick slows failover, so keep TTLs at ten
 	// election timeouts or more. See
-	// https://github.com/raftlock/raftlock/blob/main/docs/guides/regions.md.
+	// https://github.com/raftlock/raftlock/blob/main/docs/guides/deployment.md#the-election-timeout.
 	TickInterval time.Duration
 	// ElectionTicks is the number of ticks without a message from the leader after which a member
 	// starts an election. The actual timeout is random, up to twice as long. The leader sends five
 	// heartbeats per ElectionTicks, or one per tick if the value is below 10. It must be between 3
 	// and 1000. The default is 10.
+	//
+	// Followers do not wait for the timeout if the leader's machine refuses connections. They do
+	// wait after a power loss or a freeze, and behind a proxy that still accepts connections.
+	// Windows reports a refusal by another machine only after about 2 s.
 	ElectionTicks int
 
 	// RequestTimeout is how long a call may wait to be committed, excluding its time in a lock's
@@ -253,7 +257,11 @@ func within[T int | int64 | time.Duration](fault func(string, string, ...any), f
 //
 // A zero field adapts to the lock table. Its value is then 16 times the size of the last snapshot,
 // or the amount of log written in the last two election timeouts, whichever is greater. It stays
-// between 4 MiB and 64 MiB; Config.Memory lowers these bounds.
+// between 4 MiB and 64 MiB. Config.Memory lowers the upper bound to 1/16 of the budget for
+// MinLogBytes, and to 1/32 for KeepLogBytes.
+//
+// The disk holds the two latest snapshots and the log since the older one, in segments of 16 MiB.
+// With a large lock table, that is much more than MinLogBytes.
 type Snapshots struct {
 	// MinLogBytes is the amount of log that triggers a snapshot. The actual threshold is at least
 	// four times the size of the last snapshot. A lower value causes more disk writes, and a higher

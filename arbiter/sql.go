@@ -23,9 +23,10 @@ import (
 //
 // From its first call until the member ends, the store keeps one connection of db, unless db is
 // limited to one. If that connection breaks while the pool is exhausted, the store waits for another
-// like any caller. To rule that out, give it a sql.DB of its own.
+// like any caller. To rule that out, or if db has only one connection, give it a sql.DB of its own.
 //
 // The store keeps no state in a session, so it works behind PgBouncer in transaction mode.
+// There, turn off the prepared statements of your driver, and keep a server connection free.
 func SQL(db *sql.DB, dialect fence.Dialect, name string) Store {
 	s := &sqlStore{reserve: reserve{pool: db, idle: make(chan *sql.Conn, 1)}, dialect: dialect, name: name}
 	s.sql, s.invalid = statementsOf(dialect)

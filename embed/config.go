@@ -222,6 +222,22 @@ type Config struct {
 	// same value on all members. Also set GOMEMLIMIT for the process, or uncollected garbage can
 	// double its memory use. Zero keeps the defaults, with which a full lock table needs several
 	// GiB.
+	//
+	// These limits grow with the budget, up to their values without one:
+	//
+	//	                                    256 MiB   no budget
+	//	Limits.Bytes                        32 MiB    2 GiB
+	//	Limits.Waiters                      2 048     1 000 000
+	//	Limits.Pending                      4 096     65 536
+	//	remote calls in progress            64 MiB    1 GiB, or a quarter of GOMEMLIMIT
+	//	TLS handshakes                      64 MiB    the same
+	//	listings that clients have not read 16 MiB    64 MiB
+	//	listings in progress, per identity  64        no limit
+	//	client connections                  2 621     32 768, or fewer with a low ulimit -n
+	//
+	// A Go client uses two connections. If remote calls exceed their limit although new ones are
+	// refused, the member closes the largest connections of the caller that uses the most memory.
+	// That client reconnects and retries.
 	Memory int64
 	// Limits restricts what callers may request. The leader's limits apply.
 	Limits raftlock.Limits

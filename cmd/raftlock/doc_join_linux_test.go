@@ -98,10 +98,10 @@ func TestLongOperationsAndDisastersPages(t *testing.T) {
 	runScript(t, onLoopback(t, strings.NewReplacer("billing-peers", "10.0.0.1", "/var/lib/raftlock", "n1").Replace(script)))
 }
 
-func TestLongDeploymentPage(t *testing.T) {
+func TestLongJoinPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	blocks := shellBlocks(t, "../../docs/guides/deployment.md")
+	blocks := shellBlocks(t, "../../docs/guides/join.md")
 	contrib, err := filepath.Abs("../../contrib")
 	noError(t, err)
 	script := fmt.Sprintf("ln -s %q contrib", contrib) + shellHelpers + systemd + `raftlock secret >secret

@@ -20,7 +20,7 @@ const (
 	sizingPatience = 5 * time.Minute
 )
 
-// BenchmarkSizing gives the figures of docs/guides/sizing.md. Each case runs once, whatever b.N.
+// BenchmarkSizing gives the figures of docs/reference/benchmarks.md. Each case runs once, whatever b.N.
 //
 // Three processes of raftlock serve run with default settings and without TLS, and share the cores with the client.
 //

@@ -15,7 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 )
 
-// BenchmarkSizing gives the figures of a small table in docs/guides/sizing.md. Each case runs once, whatever b.N.
+// BenchmarkSizing gives the figures of a small table in docs/reference/benchmarks.md. Each case runs once, whatever b.N.
 // A lone caller makes an entry for each call, which takes more room than a batch does.
 func BenchmarkSizing(b *testing.B) {
 	const uses, steps = 600_000, 100

@@ -61,7 +61,7 @@ var claims = []claim{
 	{page: "docs/guides/http.md", source: "examples/http/curl.sh", file: "examples/http/workers_test.go", test: "TestLongExamples"},
 	{page: "docs/guides/http.md", source: "examples/http/counter.py", file: "examples/http/workers_test.go", test: "TestLongExamples"},
 	{page: "docs/guides/http.md", source: "examples/http/counter.mjs", file: "examples/http/workers_test.go", test: "TestLongExamples"},
-	{page: "docs/guides/deployment.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongDeploymentPage"},
+	{page: "docs/guides/join.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongJoinPage"},
 	{page: "docs/guides/operations.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
 	{page: "docs/guides/disasters.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
 	{page: "docs/guides/fixed-members.md", section: "Deployment", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDeploymentPage"},

@@ -14,7 +14,9 @@
 //
 // The bound is an adaptive concurrency limit that follows the latency gradient, the delay-based
 // method of Netflix's concurrency-limits: new limit = open calls × target time / measured time.
-// Fast answers raise it, and a second without congestion restores it.
+// It starts at 256, and shrinks while answers take more than twice their usual time plus 25 ms.
+// Fast answers raise it, and a second without congestion restores it. A call that is queued behind
+// a holder does not count. Callers stop waiting at the gate if no call has been answered for 2 s.
 //
 // Slow answers alone are no overload. They lower the limit only to 64, and the latency at that limit
 // becomes the new normal. An overload begins with one of these signs, and ends after a second
@@ -25,8 +27,13 @@
 //   - Many calls time out, and none has been answered for a second, or ever.
 //
 // Only then does the limit fall to the client's share of the member, which counts only clients that
-// send acquires. Otherwise the share just holds new calls back while all open ones are overdue, until
-// the next answer. A cancelled call changes nothing.
+// have sent acquires in about the last quarter of a second. A share can be a single call. Otherwise a
+// client just starts no more than four times its share while all open calls are overdue, until the
+// next answer. A cancelled call changes nothing, nor does a deadline that is too short for a normal
+// answer, as long as other calls are answered.
+//
+// A latency that varies severalfold looks like congestion. If it also comes close to the deadlines,
+// a client that needs more than 64 concurrent calls can shed some that the cluster could have served.
 //
 // The queue is an adaptive LIFO: callers go in their order, until congestion makes one run out of
 // time. Then the newest go first, but every eighth turn goes to the one that has waited longest.

@@ -38,8 +38,8 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 // Names are cluster-wide, so begin them with your service's name, as in "shop/report".
 //
 // Each run holds the lock with the given name. The job record is stored in locks whose names begin
-// with name+":job". It expires after about 30 days without any instance, and the job then counts as
-// new.
+// with name+":job". An unrelated lock with such a name does not affect the job. The record expires
+// after about 30 days without any instance, and the job then counts as new.
 //
 // Run keeps retrying through outages. It returns ctx.Err() after ctx has ended and fn has returned.
 // It returns earlier only on a permanent error: [client.ErrInvalidArgument], for example for an

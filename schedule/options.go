@@ -81,8 +81,15 @@ func OnError(report func(due time.Time, err error)) Option {
 }
 
 // OnWarning sets a function that [Run] calls if the job has skipped due times, or if two jobs seem
-// to share its name. Run reports each of these at most once an hour, and waits for report to return.
-// By default, the warnings are logged if the client has a logger, even with [OnError].
+// to share its name. Each instance reports each of these at most once an hour, and Run waits for
+// report to return. By default, the warnings are logged if the client has a logger, even with [OnError].
+//
+// An instance counts a skipped due time within about a minute, or when the downtime or pause ends.
+// One count adds at most 100 000.
+//
+// Two jobs seem to share a name if one client runs it twice for 10 s, or if two expressions keep
+// alternating for an hour. Idle instances rarely read the job record, so that hour may begin a day
+// late. A shorter rollout or rollback causes no warning.
 func OnWarning(report func(warning string)) Option {
 	return func(o *options) { o.onWarning = report }
 }

@@ -51,7 +51,8 @@ func OnError(report func(item string, err error)) Option {
 
 // WithPreference sets a candidate's priority in an election, from -1000 to 1000. The leader resigns
 // once a candidate with a higher priority has waited for the duration after. If there is no leader,
-// the candidate with the highest priority wins immediately.
+// the candidate with the highest priority wins immediately. A preferred candidate takes the
+// leadership over even after it has resigned.
 //
 // Only a leader with this option resigns, so pass it to all candidates. Use priority 0 for those
 // that are not preferred.
@@ -71,8 +72,22 @@ func WithPlacement(place Placement) Option {
 // most one item. At a cold start, the group first waits for instances to join, for 3 s or delay,
 // whichever is shorter.
 //
-// Choose a delay that exceeds the overlap of an old instance and its replacement in a rollout, such
-// as a minute. A rollout may add or remove this option. It cannot be combined with [WithPlacement].
+// Choose a delay, such as a minute, that exceeds both the overlap of an old instance and its
+// replacement in a rollout, and the lifetime of a process in a crash loop. These rules also apply:
+//
+//   - Ties between instances are broken by the group's name, so many small groups use all instances.
+//   - If a process ends before delay is over, its items go to instances that have been up longer,
+//     until those have twice their even share. So an instance in a crash loop does not keep getting
+//     them back. Its first restarts look like ordinary ones, so it can get items once more, and those
+//     then wait for a second TTL. After a quick rollback, the replacement likewise waits for its delay.
+//   - A process that returns from a freeze or a network partition gets its share back at once.
+//   - Adding an item does not interrupt a running one.
+//   - If the first list of items arrives after a cold start, but within delay, the wait for
+//     instances starts then.
+//
+// A rollout may add or remove this option. All items stay assigned, but they move more often during
+// that rollout. Upgrade raftlock first if the running version lacks the option. It cannot be combined
+// with [WithPlacement].
 func WithSticky(delay time.Duration) Option { return func(p *participant) { p.sticky = &delay } }
 
 // WithCapacity limits [Spread] to n items on this instance. If all instances are full, the
@@ -82,6 +97,11 @@ func WithCapacity(n int) Option { return func(p *participant) { p.capacity = &n 
 // WithItems lets you change the items while [Spread] runs. Each list received from the channel
 // replaces the previous one. An invalid list is reported to [OnError] and ignored. If the channel
 // is closed, the last list stays in effect.
+//
+// When one instance gets a new list, the group expects the others to follow. Until they have, or for
+// 15 s at most, an instance with the new list takes unowned items only up to twice its even share. So
+// some new items may wait until half of the instances have the list. With [WithSticky], no running
+// item moves meanwhile, and an item that one instance has removed does not start on the others.
 func WithItems(lists <-chan []string) Option { return func(p *participant) { p.lists = lists } }
 
 // participant is one instance's part in a group.

@@ -17,7 +17,8 @@ type Placement func(items []string, instances []Instance) map[string]string
 
 // Balance is the default [Placement]. It uses rendezvous hashing with bounded loads, so few items
 // move when an instance joins or leaves. An instance gets at most 1.1 times the average number of
-// items, or the average rounded up if that is more.
+// items, or the average rounded up if that is more. One instance can get much less: 36 items may be
+// split into 8, 8, 8, 8 and 4.
 func Balance(items []string, instances []Instance) map[string]string {
 	placed := make(map[string]string, len(items))
 	if len(instances) == 0 {

@@ -25,10 +25,6 @@ const MaxItems = 10_000
 // work returns while stopping is reported to [OnError], unless it is exactly the context's error or
 // cause. See also [ErrStuck].
 //
-// If work returns early or panics, that is reported to OnError. It is restarted with a new token,
-// after a backoff that grows from 100 ms to 30 s. If it keeps failing, the item moves to another
-// instance, unless most instances are failing too.
-//
 // Duplicate items are ignored. While instances have different lists, each item runs on an instance
 // that lists it. After a change through [WithItems], reaching that state can take 15 s. Names are
 // cluster-wide, so another list that lasts for an hour is logged as a warning.
@@ -36,6 +32,40 @@ const MaxItems = 10_000
 // Spread returns after all calls of work have returned. It returns ctx.Err(), or one of the
 // permanent errors listed at [client.Lead]. An invalid name or option, or more than [MaxItems]
 // items, causes [client.ErrInvalidArgument].
+//
+// # When work fails
+//
+// If work returns early or panics, that is reported to OnError. It is restarted on the same instance
+// with a new token, after a backoff that doubles from 100 ms to 30 s. The backoff is reset when the
+// work has run for a minute. With [WithSticky], the instance holds the item's lock during the backoff.
+//
+// With every placement, an instance gives an item up to another instance in these cases:
+//
+//   - The item fails six times in a row, consecutive attempts of under 15 s add up to 20 s, or three
+//     longer ones take the same time, as with a timeout.
+//   - All items of the instance fail, it has at least two, and this item's failed attempts add up
+//     to 15 s. So one error of all its items, 15 to 60 s after their start, moves them. An attempt
+//     of more than a minute counts only if the one before it lasted about as long.
+//
+// If the item has not failed elsewhere, the instance then counts as unhealthy for a cooldown of 30 s,
+// like an open circuit breaker. It keeps its running items, and gets new ones only if no healthy
+// instance can take them, so the others' loads can be uneven. After the cooldown, it takes over one
+// running item as a probe. Each failed probe doubles the cooldown, up to 4 minutes. The instance is
+// healthy again when the probe has run for 10 s, and at least twice as long as the failed attempts.
+//
+// An item that was given up takes part in balancing again after 30 to 90 s. If it fails on every
+// instance, they take turns, and each retries it at most about every 30 s. No other item moves.
+//
+// If work fails on more than half of the instances, as in an outage of their database, all keep
+// retrying in place. Items still move in these cases:
+//
+//   - An instance fails seconds before the others, or has recently given that item up.
+//   - 90 % of an instance's items fail while most items work elsewhere. It counts as broken.
+//   - Most instances have no item. Such an instance counts as working, unless it still waits for
+//     the delay of WithSticky.
+//
+// An instance that stays broken after a shared outage keeps its items for up to a minute, because
+// the backoffs are long by then.
 func Spread(ctx context.Context, locks client.RaftLockClient, name string, items []string, work func(ctx context.Context, item string, token int64) error, opts ...Option) error {
 	p, err := newParticipant(locks, name, opts)
 	if err != nil {

@@ -28,6 +28,7 @@ type lease struct {
 type leaseHandler func(http.ResponseWriter, *http.Request, *lease)
 
 // offer admits handlers until the work's context ends, and returns when they all have.
+// They get drainLimit to finish, or are cancelled at once if the lock is lost.
 func (all *leases) offer(work context.Context, partition string, token int64) {
 	aborted, abort := context.WithCancel(context.Background())
 	defer abort()

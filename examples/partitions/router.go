@@ -28,6 +28,11 @@ const (
 var errRefused = errors.New("the instance does not serve this at the moment")
 
 // router gets a request to the one instance that may serve it.
+//
+// It retries only if it could not connect, or if the receiver rejected the request without reading
+// it. Any other failure is a 502, because the request may have taken effect. Bodies and streams pass
+// through without buffering or a time limit. A stream ends when its item moves or the forwarding
+// instance stops, so clients must reconnect.
 type router struct{ transport *http.Transport }
 
 func newRouter(transport *http.Transport) router {

@@ -18,8 +18,8 @@ This command requires Linux.
 
 COMMAND runs under the lock NAME, as in raftlock lock, with the due time in RAFTLOCK_DUE
 (RFC 3339). If it exits with a code other than 0, it is retried until the next run is due.
-Use --max-attempts or --permanent-exit-code to give up sooner. COMMAND runs at least once,
-not exactly once: if its machine dies, another machine repeats the run. Use raftlock job
+Use --max-attempts or --permanent-exit-code to give up sooner. COMMAND can run twice for
+one due time: if its machine dies, another machine repeats the run. Use raftlock job
 to trigger, pause or resume the job.
 
 raftlock cron keeps running through cluster outages. It shuts down on SIGTERM, SIGINT,

@@ -33,12 +33,12 @@ func runInWorkspace(t *testing.T, script string) string {
 	return runScript(t, fmt.Sprintf("export GOWORK=$PWD/go.work GOFLAGS=\"${GOFLAGS:-} -ldflags=-w\"\nroot=%q\ngo work init \"$root\"", root)+userShell+onLoopback(t, script))
 }
 
-func TestLongReadmeRunsOneInstanceAndThreeTwice(t *testing.T) {
+func TestLongJoinPageRunsOneInstanceAndThreeTwice(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	blocks := shellBlocks(t, "../../README.md")
-	one := pasted(blocks[1]) + "shows 1 migrates; shows 1 'writes the report'; interrupt; [ -d raftlock-data ]\n"
-	three := pasted(blocks[2]) + "shows 3 'n[123] migrates'; shows 2 'writes the report'; interrupt; retry rmdir tmp; mkdir tmp\n"
+	blocks := shellBlocksIn(sectionOf(t, "../../docs/guides/join.md", "On a laptop"))
+	one := pasted(blocks[0]) + "shows 1 migrates; shows 1 'writes the report'; interrupt; [ -d raftlock-data ]\n"
+	three := pasted(blocks[1]) + "shows 3 'n[123] migrates'; shows 2 'writes the report'; interrupt; retry rmdir tmp; mkdir tmp\n"
 	t.Log(runInWorkspace(t, one+three+three))
 }
 

@@ -101,7 +101,7 @@ func TestLongOperationsAndDisastersPages(t *testing.T) {
 func TestLongJoinPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	blocks := shellBlocks(t, "../../docs/guides/join.md")
+	blocks := shellBlocksIn(sectionOf(t, "../../docs/guides/join.md", "systemd"))
 	contrib, err := filepath.Abs("../../contrib")
 	noError(t, err)
 	script := fmt.Sprintf("ln -s %q contrib", contrib) + shellHelpers + systemd + `raftlock secret >secret

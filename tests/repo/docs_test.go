@@ -158,6 +158,16 @@ func TestPagesThatCodeNamesExist(t *testing.T) {
 	}
 }
 
+func TestPagesThatReleasedMessagesNameExist(t *testing.T) {
+	t.Chdir(moduleRoot)
+	for page := range strings.FieldsSeq("command disasters operations security " +
+		"guides/disasters guides/fixed-members guides/join guides/monitoring guides/security") {
+		if !slices.Contains(documents(t), "docs/"+page+".md") {
+			t.Errorf("docs/%s.md is gone", page)
+		}
+	}
+}
+
 var mentionPattern = regexp.MustCompile("`(Test[A-Za-z0-9]+)(…?)`")
 
 // TestMentions holds that the tests that documents name are there; an ellipsis

@@ -91,7 +91,7 @@
 // a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints.
 //
 // The examples are tests of a crash, a network partition and a rollout, which you can copy.
-// [docs/guides/first-steps.md] has a test of an HTTP handler.
+// [docs/guides/first-steps.md] has a complete test of a service.
 //
 // [docs/guides/first-steps.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
 // [docs/guides/testing.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/testing.md

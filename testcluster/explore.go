@@ -30,6 +30,32 @@ import (
 // command that repeats the seed, and ends the test.
 //
 // Call it outside of a synctest bubble: it makes its own.
+//
+// # The report
+//
+// The first rerun has no faults. If it fails too, the report says that the bug needs no fault, and
+// shows that run. Explore makes up to 24 reruns, and stops after 20 s if it has made three.
+//
+// The timeline has about 50 lines, and ends where the test first fails. A line begins with "..." if
+// events before it are omitted. With the flag -artifacts, go test saves the whole timeline as
+// timeline.txt, up to its last 200 000 events.
+//
+//   - A step is STALE if its lock has been granted again, or if its process was frozen until another
+//     had taken one of its locks.
+//   - A step is "under" the locks of its context, even if they are EXPIRED or RELEASED.
+//   - The steps that fence.DB makes itself show no SQL.
+//   - A crash of the raft leader is listed under the process whose step triggered it. That process
+//     keeps running.
+//
+// The command repeats the earlier seeds first, because they decide where faults aim. Go's scheduler
+// is not deterministic, so the command tries up to ten times.
+//
+// # Hangs
+//
+// Virtual time passes only while all goroutines wait for a channel, a timer, a sync.WaitGroup or a
+// sync.Cond. If one waits for a mutex, Explore panics with its stack after about 6 s of real time.
+// Any other hang, such as a real listener or a loop that never sleeps, ends with its cause and the
+// stacks after 30 s. Before and after [Scenario.Run], the limit is 3 minutes.
 func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...ExploreOption) {
 	t.Helper()
 	cfg := exploreConfig{firstSeed: 1, seeds: 30, duration: 3 * time.Minute, stallCheck: stallCheck, reruns: maxReruns}
@@ -69,7 +95,7 @@ type ExploreOption func(*exploreConfig)
 
 // WithSeeds runs count consecutive seeds, starting at first. The default is seeds 1 to 30.
 // [Strict] may add some. A seed aims at the steps that the earlier ones have struck least, so a
-// subtest that is selected with -run repeats those first.
+// subtest that is selected with -run repeats those first. -run selects only among these seeds.
 func WithSeeds(first uint64, count int) ExploreOption {
 	return func(c *exploreConfig) { c.firstSeed, c.seeds = first, count }
 }
@@ -112,10 +138,18 @@ func WithRestarts() ExploreOption {
 //
 // To detect the last case, Explore calls the test's function once more before the first seed. In
 // that baseline run, [Scenario.Run] injects no fault, and ends the function as t.SkipNow does.
+// A lock holder's step that comes every minute there must come again within 15 minutes after the
+// faults. A lock must not stay unused for that time if its own process has asked for it again. Both
+// times grow with [WithDuration]. Without Strict, there is a warning only if all work has stopped.
 //
-// Strict also looks harder. It injects [FaultLostCommit]. It adds up to 60 seeds until a pause has
-// delayed each step, and names the rest in a warning. If a job of package schedule is not due during
-// the faults, some of the seeds begin 30 seconds before it is, after a baseline run of their own.
+// Strict also looks harder:
+//
+//   - It injects [FaultLostCommit].
+//   - It adds up to 60 seeds until a pause has delayed each step. It gives up on a step after three
+//     attempts, or, if the step comes without faults, after three more seeds have waited for it. A
+//     warning names those left over, such as the steps of a shutdown.
+//   - If a job of package schedule is not due during the faults, some of the seeds begin 30 seconds
+//     before it is, after a baseline run of their own.
 func Strict() ExploreOption {
 	return func(c *exploreConfig) { c.strict = true }
 }

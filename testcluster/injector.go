@@ -11,9 +11,11 @@ import (
 type Fault string
 
 const (
-	// FaultPause freezes a process until its locks have expired.
+	// FaultPause freezes a process until its locks have expired. Its steps, lock calls and HTTP
+	// traffic block. It often wakes between two steps of the next holder.
 	FaultPause Fault = "pause"
-	// FaultKill ends a process as kill -9 does, and starts another within 5 s.
+	// FaultKill ends a process as kill -9 does, and starts another within 5 s. The steps of the
+	// killed process fail, its connections break, and it releases nothing.
 	FaultKill Fault = "kill"
 	// FaultCut disconnects a process from the cluster for up to two TTLs, and blocks HTTP requests
 	// to and from it. Its store operations (see [Step]) still succeed.
@@ -29,7 +31,7 @@ const (
 	// FaultLostCommit breaks a connection of [Process.OpenDB] just before or just after a commit takes
 	// effect, and the caller cannot tell which. A statement outside a transaction counts as a commit,
 	// unless it begins with SELECT. If the process returns an error afterwards, it is restarted, even
-	// without [WithRestarts].
+	// without [WithRestarts]. The Tx method of fence.DB returns fence.ErrOutcomeUnknown for this fault.
 	FaultLostCommit Fault = "lost commit"
 )
 

@@ -84,21 +84,40 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 	return s
 }
 
-// Run runs a service as n processes, each of which calls serve. It injects faults, heals them,
-// lets the service run undisturbed for two TTLs and 10 s, calls the functions of OnRecovered, and
-// stops the processes gracefully. Each restart calls serve again, with a new Process.
+// Run runs a service as n processes, each of which calls serve with its own client. Each restart
+// calls serve again, with a new Process. Run goes through these phases:
 //
-// A graceful stop cancels ctx, waits for serve, and then closes the process's client. serve may
-// then return nil, the context's error or http.ErrServerClosed. If it returns nil earlier, its
-// process has finished, and is not restarted.
+//  1. It injects faults (see [Fault]), up to two at a time. Most occur just before or just
+//     after the step that has had the fewest of their kind, including the steps at startup. The
+//     others occur at random times.
+//  2. It ends all faults, and lets the service run undisturbed for two TTLs and 10 s.
+//  3. It calls the functions of [Scenario.OnRecovered], while the service still runs.
+//  4. It stops each process gracefully: it cancels ctx, waits for serve, and then closes the
+//     process's client.
 //
-// The test fails if a process that was not killed returns any other error, if serve has not
-// returned 5 minutes after ctx was cancelled, or if no lock was ever granted. A fault of another
-// process can delay a graceful stop. So during a fault and for two TTLs after it, a stop may take
-// longer, or return any error. A rolling restart does not count as a fault for this rule. See also
-// [WithRestarts].
+// Here and for the faults, "TTL" means the longest TTL that the service has been granted. A TTL
+// above 10 minutes counts only if [WithDuration] is at least as long.
 //
-// The test also fails for a deadlock: holders wait for each other, and no timeout breaks the cycle.
+// # Failures
+//
+// At a graceful stop, serve may return nil, the context's error or http.ErrServerClosed, even with
+// other errors joined to them. If it returns nil earlier, its process has finished, and is not
+// restarted. The result of a killed process is ignored.
+//
+// The test fails if serve returns any other error (but see [WithRestarts]), panics, leaks a
+// goroutine, or has not returned 5 minutes after ctx was cancelled. It also fails if no lock was
+// ever granted. A fault of another process can delay a graceful stop. So during a fault and for two
+// TTLs after it, a stop may take longer, or return any error. A rolling restart does not count as a
+// fault for this rule. [Strict] also requires progress after the faults.
+//
+// # Deadlocks
+//
+// The test fails if holders wait for each other, and the report names the cycle. A wait with a
+// deadline or client.WithWait is never part of a deadlock. Faults spare the processes of any other
+// cycle, and it is a deadlock if it has not ended after 10 minutes.
+//
+// A holder counts as waiting if the wait has the context of its hold. It also does if the goroutine
+// that took the lock waits, until a step uses that context.
 func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error) {
 	s.t.Helper()
 	s.requireSetup("Run", serve != nil)

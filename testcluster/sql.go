@@ -11,12 +11,19 @@ import (
 
 // OpenDB is like [sql.Open], and returns a pool that belongs to the process. Each statement, and
 // the beginning and commit of each transaction, is a [Step] of the process, whatever its context.
-// A statement or commit that a pause has delayed still reaches the database. A pause can also delay the
-// answer to a commit, and [FaultLostCommit] can lose it.
+// fence.DB works on the pool, including its Check.
+//
+// A statement or commit that a pause has delayed still reaches the database, even if its context has
+// ended. But a transaction rolls back, and drops its delayed statement, if its own context ends
+// before the commit. A pause can also delay the answer to a commit, so that client.Do returns
+// ErrLockLost for work that is stored. [FaultLostCommit] can lose that answer.
 //
 // When the process is killed or exits, its transactions roll back and the pool is closed. A paused
 // process keeps its transactions open. Virtual time passes while other statements wait for them,
-// but the database's own clock and timeouts run in real time.
+// but the database's own clock and timeouts run in real time: now(), busy_timeout and
+// fence.WithIdleTimeout, for example. A statement counts as waiting after 10 ms of real time, if
+// another connection has a transaction open, or has ever taken a session lock. So a slow statement
+// can take minutes of virtual time.
 //
 // Results are read into memory at once. The driver does not get the caller's context, and
 // [sql.Conn.Raw] does not expose its connection. Use a transaction from one goroutine at a time.

@@ -41,6 +41,7 @@ var errDead = sqldriver.ErrDead
 // pause: if the service sets one, give the store context.WithoutCancel(ctx).
 //
 // ctx must derive from the context of a process, or of an HTTP or gRPC request to its Listener.
+// The contexts that Do, Lead, DoWithLock and the packages mutex, group and schedule pass on do so.
 // With any other context, and therefore outside of Explore, Step returns nil at once; see [Strict].
 func Step(ctx context.Context) error {
 	p := processOf(ctx)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
@@ -19,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
@@ -91,7 +93,7 @@ func Open(cfg Config) (*Node, error) {
 	n, found, err := open(cfg)
 	if err != nil {
 		closeQuietly(&cfg)
-		return nil, err
+		return nil, explain(err)
 	}
 	go n.run(found)
 	return n, nil
@@ -157,6 +159,9 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 	}
 	return n, found, nil
 }
+
+// explain prepares the error that ends a member for its operator.
+func explain(err error) error { return errtext.Tidy(codec.Advise(err)) }
 
 // closeQuietly lets go of what a failed Open had been given; the error of Open
 // says what matters.
@@ -260,7 +265,7 @@ func (n *Node) run(found *bootstrap.Recovered) {
 		err = context.Cause(n.life.Ctx)
 	}
 	n.life.End(err)
-	switch {
+	switch err = explain(err); {
 	case errors.Is(err, ErrClosed):
 		err = nil
 	case errors.Is(err, ErrRemoved): // an operator has asked for that

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -60,7 +61,7 @@ func open(cfg Config, bind listenFunc) (_ *Member, err error) {
 	a := &assembly{Member: &Member{closed: make(chan struct{})}, cfg: &cfg, bind: bind, shared: lockservice.NewShared(cfg.Memory)}
 	defer func() {
 		if err != nil {
-			err = a.cleanUp(err)
+			err = errtext.Tidy(a.cleanUp(err))
 		}
 	}()
 	if err := cfg.applyEnvironment(); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/tunnel"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/base/logname"
@@ -366,7 +367,7 @@ func (in *Instance) Done() <-chan struct{} { return in.done }
 // Err is what has ended the instance, unless that was Close.
 func (in *Instance) Err() error {
 	if err := context.Cause(in.life.Ctx); !errors.Is(err, raftlock.ErrClosed) {
-		return err
+		return errtext.Tidy(err)
 	}
 	return nil
 }

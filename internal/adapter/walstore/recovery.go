@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/errtext"
 )
 
 // openWAL judges the log and the snapshots, and changes nothing that it does not
@@ -106,7 +107,7 @@ func (s *Store) chooseSnapshot(found *scan) (kept []mark, err error) {
 			return nil, err
 		}
 		if err != nil {
-			s.log.Error("snapshot file is damaged; trying the previous one", "err", err)
+			s.log.Error("snapshot file is damaged; trying the previous one", "err", errtext.Tidy(err))
 			if first == nil {
 				first = err
 			}

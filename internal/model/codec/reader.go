@@ -15,6 +15,14 @@ var (
 	ErrMalformed = errors.New("raftlock: malformed bytes")
 )
 
+// Advise adds the cure to an error that wraps ErrUnknownFormat, and returns any other unchanged.
+func Advise(err error) error {
+	if errors.Is(err, ErrUnknownFormat) {
+		return fmt.Errorf("%w; run the newer version", err)
+	}
+	return err
+}
+
 // NewestFormat is the newest format of log entries that this build reads.
 const NewestFormat = 4
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/errtext"
 )
 
 // The exit codes. From 64 on they are those of sysexits.h and of shells, so that
@@ -99,7 +100,7 @@ func Report(ctx context.Context, err error, path string, parsed bool, errOut io.
 
 // PrintError puts the program's name before an error. The library's errors have it already.
 func PrintError(to io.Writer, err error) {
-	fmt.Fprintf(to, "raftlock: %s\n", strings.TrimPrefix(err.Error(), "raftlock: "))
+	fmt.Fprintf(to, "raftlock: %s\n", strings.TrimPrefix(errtext.Tidy(err).Error(), errtext.Prefix))
 }
 
 // Silent ends the program with code n and no message. It returns nil for 0.

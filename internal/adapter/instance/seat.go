@@ -82,7 +82,7 @@ func (in *Instance) followRoster(k *knowledge) error {
 	case ended != nil:
 		return ended
 	case id.Started && id.ClusterID != k.Cluster:
-		return fmt.Errorf("%w: the data directory has the log of cluster %x, but this instance belongs to cluster %x", raftlock.ErrWrongCluster, id.ClusterID, k.Cluster)
+		return fmt.Errorf("%w: the data directory has the log of cluster %x, but this instance belongs to cluster %x; mount the right volume, or start with an empty directory", raftlock.ErrWrongCluster, id.ClusterID, k.Cluster)
 	case own || k.view.Index <= id.JoinedAt: // an older view cannot know of this seat
 		return nil
 	}

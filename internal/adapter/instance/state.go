@@ -62,7 +62,7 @@ func (in *Instance) load() (seated bool, err error) {
 	}
 	if text != nil {
 		if err := json.Unmarshal(text, &in.stored); err != nil {
-			return false, fmt.Errorf("%w: the state of the instance: %w", raftlock.ErrCorrupt, err)
+			return false, fmt.Errorf("%w: the state of the instance: %w; if the cluster has a quorum, empty the directory", raftlock.ErrCorrupt, err)
 		}
 	}
 	s, member := in.stored, ""

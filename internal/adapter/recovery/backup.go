@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/dirtree"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -36,14 +37,14 @@ const (
 // locks are held. It needs room for a copy of the directory beside the file.
 func Backup(ctx context.Context, dir, file string) (held int, err error) {
 	if !walstore.HasCluster(dir) {
-		return 0, fmt.Errorf("%s is not the data directory of a member that has served", dir)
+		return 0, noMember(dir)
 	}
 	return replace(dir, file, func(whole string) (s *logstate.State, err error) {
 		for attempt := 0; attempt < copyAttempts && s == nil && ctx.Err() == nil; attempt++ {
 			s, err = readCopy(dir, filepath.Join(filepath.Dir(whole), "copy"))
 		}
 		if err = cmp.Or(ctx.Err(), err); err != nil {
-			return nil, fmt.Errorf("read %s: %w", dir, err)
+			return nil, fmt.Errorf("read %s: %w", dir, codec.Advise(err))
 		}
 		return s, write(whole, func(w io.Writer) error { return s.Table.View().WriteSnapshot(w, s.Header) })
 	})
@@ -67,7 +68,7 @@ func replace(dir, file string, fill func(whole string) (*logstate.State, error))
 	}
 	parent, name := filepath.Split(file) // filepath.Dir misreads ".." behind a symbolic link
 	if parent, err = filepath.EvalSymlinks(cmp.Or(parent, ".")); err != nil {
-		return 0, err
+		return 0, unwritable(file, err)
 	}
 	if walstore.IsReserved(dir, parent, name) {
 		return 0, fmt.Errorf("%s belongs to a member: write the backup outside its data directory", file)
@@ -75,7 +76,7 @@ func replace(dir, file string, fill func(whole string) (*logstate.State, error))
 	removeStale(parent)
 	scratch, err := os.MkdirTemp(parent, scratchPrefix)
 	if err != nil {
-		return 0, err
+		return 0, unwritable(file, err)
 	}
 	defer func() { err = errors.Join(err, dirtree.Remove(scratch)) }()
 	whole := filepath.Join(scratch, "backup")
@@ -84,6 +85,10 @@ func replace(dir, file string, fill func(whole string) (*logstate.State, error))
 		return 0, err
 	}
 	return s.Table.HeldCount(), walstore.Rename(whole, filepath.Join(parent, name))
+}
+
+func unwritable(file string, err error) error {
+	return fmt.Errorf("cannot write the backup %s: %w; choose an existing directory that this user can write to", file, err)
 }
 
 // removeStale removes the temporary directories that killed backups have left in parent.
@@ -177,8 +182,11 @@ func readBackup(name string) (*logstate.State, error) {
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	s, err := logstate.ReadSnapshot(bufio.NewReader(file))
+	if errors.Is(err, codec.ErrMalformed) {
+		err = fmt.Errorf("%w; use a complete file from `raftlock backup`", err)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%s is not a backup that this version can read: %w", name, err)
+		return nil, fmt.Errorf("%s is not a backup that this version can read: %w", name, codec.Advise(err))
 	}
 	return s, nil
 }

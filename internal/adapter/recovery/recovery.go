@@ -7,7 +7,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
-	"github.com/raftlock/raftlock/storage"
+	"github.com/raftlock/raftlock/internal/model/codec"
 )
 
 // Options are the operator's decisions.
@@ -19,22 +19,24 @@ type Report = logstate.Report
 // DefaultPause applies without Options.Pause.
 const DefaultPause = logstate.DefaultPause
 
+func noMember(dir string) error {
+	return fmt.Errorf("%s is not the data directory of a member that has served: check the path, or use another member's directory", dir)
+}
+
 // Recover turns the data directory of a stopped member into the first of a new cluster. If
 // the process dies within it, the directory is as before or as after the call.
 func Recover(ctx context.Context, dir string, o Options) (_ Report, err error) {
 	if !walstore.HasCluster(dir) {
-		return Report{}, fmt.Errorf("%s is not the data directory of a member that has served", dir)
+		return Report{}, noMember(dir)
 	}
 	disk, err := walstore.Open(walstore.Config{Dir: dir})
-	if errors.Is(err, storage.ErrLocked) {
-		return Report{}, fmt.Errorf("%w: stop the member first", err)
-	} else if err != nil {
+	if err != nil {
 		return Report{}, err
 	}
 	defer func() { err = errors.Join(err, disk.Close()) }()
 	old, id, err := logstate.Read(disk)
 	if err != nil {
-		return Report{}, err
+		return Report{}, codec.Advise(err)
 	}
 	next, report, err := old.Successor(id.Name, id.Members[id.Name], o)
 	if err != nil || o.DryRun {

@@ -21,7 +21,7 @@ func (s *Store) Bootstrap(id raftlock.Identity) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	return s.final(s.bootstrap("bootstrap", id, false))
+	return s.final(advise(s.bootstrap("bootstrap", id, false)))
 }
 
 // Join implements raftlock.Storage. It is Bootstrap with an empty log.
@@ -29,7 +29,7 @@ func (s *Store) Join(id raftlock.Identity) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	return s.final(s.bootstrap("join", id, true))
+	return s.final(advise(s.bootstrap("join", id, true)))
 }
 
 func (s *Store) bootstrap(act string, id raftlock.Identity, join bool) error {

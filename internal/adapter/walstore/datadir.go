@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
-
-	"github.com/raftlock/raftlock"
 )
 
 // The names within a data directory. Part of the disk format, do not change.
@@ -81,14 +79,17 @@ type dirLock struct {
 // refused like one of another.
 func lockDir(dir string) (dirLock, error) {
 	if err := makeDir(dir); err != nil {
-		return dirLock{}, fmt.Errorf("make data directory: %w", err)
+		return dirLock{}, advise(err)
 	}
 	lock, err := lockSoon(func() (dirLock, error) { return tryLockDir(dir) })
 	if errors.Is(err, fileutil.ErrLocked) {
-		return dirLock{}, fmt.Errorf("%w: %s", raftlock.ErrLocked, dir)
+		return dirLock{}, inUse(dir)
+	}
+	if unopened, ok := errors.AsType[*fs.PathError](err); ok { // without the name of etcd's function
+		return dirLock{}, advise(unopened)
 	}
 	if err != nil {
-		return dirLock{}, fmt.Errorf("lock data directory: %w", err)
+		return dirLock{}, advise(fmt.Errorf("lock %s: %w", dir, err))
 	}
 	return lock, nil
 }
@@ -140,7 +141,7 @@ func (s *Store) refuseOpenLog() error {
 		return none, nil
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %s", raftlock.ErrLocked, s.dir)
+		return inUse(s.dir)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/model/codec"
 )
 
 // An instance's own files lie in a subdirectory. Part of the disk format, do not change.
@@ -49,14 +50,14 @@ func (d *InstanceDir) Load() ([]byte, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
-		return nil, err
+		return nil, advise(err)
 	}
 	var wrapper identityFile
 	switch {
 	case json.Unmarshal(file, &wrapper) != nil || wrapper.Checksum != identityChecksum(wrapper.Format, wrapper.Identity):
 		return nil, fmt.Errorf("%w: %s is damaged: if the cluster has a quorum, empty the directory", raftlock.ErrCorrupt, path)
 	case wrapper.Format != identityFormat && wrapper.Format != mandateFormat:
-		return nil, fmt.Errorf("%w: %s has format %d", raftlock.ErrUnknownFormat, path, wrapper.Format)
+		return nil, codec.Advise(fmt.Errorf("%w: %s has format %d", raftlock.ErrUnknownFormat, path, wrapper.Format))
 	}
 	return wrapper.Identity, nil
 }
@@ -71,7 +72,7 @@ func (d *InstanceDir) Save(state []byte, needsMandate bool) error {
 	if err != nil {
 		return err
 	}
-	return d.own.replaceFile(filepath.Join(d.own.dir, instanceStateName), file)
+	return advise(d.own.replaceFile(filepath.Join(d.own.dir, instanceStateName), file))
 }
 
 // Member returns the name of the stored member. It does not take a damaged directory for an empty one.

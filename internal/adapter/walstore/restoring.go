@@ -44,11 +44,11 @@ func (s *Store) Finish() error {
 // CanCreate returns an error if Create would refuse a directory's content. It changes nothing.
 func CanCreate(dir string) error {
 	if restoring, err := exists(filepath.Join(dir, restoringName)); restoring || err != nil {
-		return err
+		return advise(err)
 	}
 	files, err := os.ReadDir(filepath.Clean(dir)) // as openDir does
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return advise(err)
 	}
 	for _, file := range files {
 		if file.Name() != lockName && file.Name() != "lost+found" {
@@ -80,5 +80,5 @@ func (s *Store) refuseRestoring() error {
 	if restoring {
 		return fmt.Errorf("the restore of %s did not finish: run raftlock restore again", s.dir)
 	}
-	return err
+	return advise(err)
 }

@@ -147,7 +147,7 @@ func (s *Store) Load() (raftlock.Recovered, error) {
 		return raftlock.Recovered{}, err
 	}
 	found, err := s.load()
-	return found, s.final(err)
+	return found, s.final(advise(err))
 }
 
 func (s *Store) beginLoad() error {
@@ -209,7 +209,7 @@ func (s *Store) SaveIdentity(id raftlock.Identity) error {
 	if err := s.usable(); err != nil {
 		return err
 	}
-	return s.final(s.saveIdentity(id))
+	return s.final(advise(s.saveIdentity(id)))
 }
 
 func (s *Store) saveIdentity(id raftlock.Identity) error {
@@ -295,7 +295,7 @@ func (s *Store) Append(hard *raftpb.HardState, entries []*raftpb.Entry) error {
 	if s.wal == nil {
 		return s.final(errors.New("append: the log is not initialized"))
 	}
-	return s.final(guard("append", func() error { return s.append(hard, entries) }))
+	return s.final(guard("append to log", func() error { return s.append(hard, entries) }))
 }
 
 func (s *Store) append(hard *raftpb.HardState, entries []*raftpb.Entry) error {

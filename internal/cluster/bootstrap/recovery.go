@@ -220,7 +220,7 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 	}
 	switch id := *found; {
 	case id.Name != cfg.Name || id.ClusterName != cfg.ClusterName:
-		advice := ""
+		advice := "; correct the names, or use this member's own directory"
 		if id.Members == nil && id.Forgotten == nil { // it may have kept a typo from its first start
 			advice = "; this directory has never served: if the configuration is right, empty the directory"
 		}

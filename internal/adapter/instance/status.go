@@ -59,13 +59,21 @@ func (in *Instance) problem(k *knowledge) string {
 	case k.Recovery.Stopped:
 		return "a recovery has begun: if it was interrupted, run `raftlock recover --live` again"
 	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error
-		return "TLS with other instances fails" + because(unreached) + ": give all instances the same secret, or certificates of one CA"
+		return "TLS with other instances fails" + because(unreached) + tlsAdvice(unreached)
 	case k.KnowsCluster:
 		return "no leader" + because(unreached) + ": restart voters to restore the quorum" + in.startOrder() + "; if they are permanently lost, run `raftlock recover --live`"
 	case in.cfg.InitPause > 0:
 		return "no cluster was found, and none can be bootstrapped yet" + because(k.obstacle)
 	}
 	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
+}
+
+// tlsAdvice is the cure for a failed handshake, unless its text has one from certs.Source.Explain.
+func tlsAdvice(failure string) string {
+	if strings.Contains(failure, " both sides ") {
+		return ""
+	}
+	return ": give all instances the same secret, or certificates of one CA"
 }
 
 // startOrder is advice for an instance with a persistent volume. By default, a StatefulSet starts no

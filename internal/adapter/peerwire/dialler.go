@@ -15,8 +15,11 @@ import (
 	"syscall"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/sockerr"
 )
 
@@ -217,9 +220,11 @@ func awaitHeader(call grpc.ClientStream) error {
 
 // refusal explains why the acceptor did not take the stream.
 func (t *Transport) refusal(err error, link *link) error {
-	err = explain(err, link)
-	if why := link.why(); t.tls == nil && (errors.Is(why, io.EOF) || sockerr.Is(why, syscall.ECONNRESET)) {
-		err = errors.New("the peer closed the connection (does it expect TLS?)")
+	otherService := status.Code(err) == codes.Unimplemented
+	if err = explain(err, link); otherService {
+		err = fmt.Errorf("%v; check that the address is the member's peer port, not its client port", err) // not %w: logs show only the innermost error
+	} else if why := link.why(); t.tls == nil && (errors.Is(why, io.EOF) || sockerr.Is(why, syscall.ECONNRESET)) {
+		err = fmt.Errorf("the peer closed the connection (does it expect TLS?); %v", certs.ErrOneSided)
 	}
 	return fmt.Errorf("open the stream: %w", err)
 }

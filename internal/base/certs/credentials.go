@@ -30,15 +30,28 @@ func (s *Source) Failures() uint64 {
 	return s.failures.Load()
 }
 
-// Explain adds advice to the error of a handshake, if the certificates come from a secret and
-// one side has refused the other's.
+// The cures for a failed handshake. Logs show only the innermost error of a chain, and a second %w ends the chain.
+var (
+	// ErrOneSided is for a handshake between a side with TLS and one without.
+	ErrOneSided  = errors.New("give both sides the same secret or TLS settings")
+	errUntrusted = errors.New("check that both sides have a certificate from a CA that the other trusts")
+)
+
+// Explain adds advice to the error of a handshake, if only one side uses TLS, or if one side has
+// refused the other's certificate.
 func (s *Source) Explain(err error) error {
+	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
+		return fmt.Errorf("%w; %w", err, ErrOneSided)
+	}
 	_, refuses := errors.AsType[x509.UnknownAuthorityError](err)
 	op, ok := errors.AsType[*net.OpError](err)
-	if s.base.ServerName == secret.InstanceName && (refuses || ok && op.Op == "remote error") {
+	if !refuses && (!ok || op.Op != "remote error") {
+		return err
+	}
+	if s.base.ServerName == secret.InstanceName {
 		return fmt.Errorf("check that both sides have the same secret: %v", err) // not %w: logs show only the innermost error
 	}
-	return err
+	return fmt.Errorf("%w; %w", err, errUntrusted)
 }
 
 // reloading takes the configuration from its source at each handshake.

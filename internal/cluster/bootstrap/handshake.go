@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -178,7 +179,7 @@ func (h *Hello) verify(theirs *Hello) error {
 	case theirs.Entries < int(command.OldestFormat):
 		return Refused("%s reads log entries up to format %d, this member writes %d and newer: upgrade it first", theirs.Name, theirs.Entries, command.OldestFormat)
 	case theirs.ClusterName != h.ClusterName:
-		return Refused("%s belongs to cluster %q, but this member to %q", theirs.Name, theirs.ClusterName, h.ClusterName)
+		return Refused("%s belongs to cluster %q, but this member to %q: check the peer addresses, and give all members the same cluster name", theirs.Name, theirs.ClusterName, h.ClusterName)
 	case theirs.Target != h.Name:
 		return Refused("%s tried to reach %q, but this is %q: check the peer addresses", theirs.Name, theirs.Target, h.Name)
 	case theirs.Name == h.Name, h.Members == nil && !slices.Contains(h.Initial, theirs.Name):
@@ -213,7 +214,7 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 		return them // that it was removed one must hear also who does not know this member
 	}
 	if h.Members == nil && theirs.Members == nil && !slices.Equal(h.Initial, theirs.Initial) {
-		return Refused("%s was given the initial members %v, this member %v", theirs.Name, theirs.Initial, h.Initial)
+		return Refused("%s was given the initial members %v, this member %v: give all members the same InitialCluster", theirs.Name, theirs.Initial, h.Initial)
 	}
 	if theirs.CarriesData() && (h.Members == nil || theirs.Members == nil) {
 		return fmt.Errorf("%w: the cluster is not formed yet", ErrTooEarly)
@@ -233,7 +234,7 @@ func (h *Hello) verifyForeign(theirs *Hello) error {
 		return fmt.Errorf("%w: member %q runs on a different data directory than this cluster has recorded, and has bootstrapped a separate cluster (id %x)",
 			ErrPeerDiskLost, theirs.Name, theirs.ClusterID)
 	}
-	return Refused("%s belongs to another cluster %q (id %x) than this member (id %x)",
+	return Refused("%s belongs to another cluster %q (id %x) than this member (id %x): check the peer addresses and the data directories",
 		theirs.Name, h.ClusterName, theirs.ClusterID, h.ClusterID)
 }
 
@@ -374,10 +375,10 @@ func (h *Hello) CheckAnswer(answer *Hello, target string) error {
 	case r.Vacant:
 		return fmt.Errorf("%w, says %s: %s", ErrVacant, target, r.Text)
 	default:
-		return Refused("by %s: %s", target, r.Text)
+		return Refused("by %s: %s", target, strings.TrimPrefix(r.Text, ErrRefused.Error()+": "))
 	}
 	if answer.Name != target {
-		return Refused("%q answers at the address of %q", answer.Name, target)
+		return Refused("%q answers at the address of %q: check the peer addresses", answer.Name, target)
 	}
 	return h.verify(answer)
 }

@@ -80,6 +80,24 @@ kubectl() {
 }
 `
 
+// requestDuringShutdown holds a customer's lock until a request waits for it, and the service has
+// closed its port. The request still needs the member, and the service must exit with 0.
+const requestDuringShutdown = `
+RAFTLOCK_STANDALONE=true RAFTLOCK_LISTEN_CLIENT=127.0.0.1:7001 PAGE_PASSWORD=demo ./service & service=$!
+shows_job 127.0.0.1:8081
+raftlock lock billing/customers/ada -- sh -c 'touch held; while [ -e held ]; do sleep 0.1; done' & holder=$!
+retry test -e held
+curl -sS -X PUT 127.0.0.1:8080/bills/ada/last >bill & request=$!
+has_waiter() { curl -fs 127.0.0.1:8081/metrics >answer && grep -q '^raftlock_waiters.* 1$' answer; }
+is_closed() { ! curl -s -o /dev/null 127.0.0.1:8080; }
+retry has_waiter
+kill $service
+retry is_closed
+rm held
+wait $request; wait $holder; wait $service
+echo answer: $(cat bill)
+`
+
 // serviceShows waits until the page and the metrics of an instance have the job.
 const serviceShows = `
 has_job() { curl -fs -u admin:demo "$1" >answer && grep -q billing/report answer; }
@@ -99,11 +117,14 @@ func TestLongFirstStepsPage(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	setup := fmt.Sprintf("ln -s %q service", program) + serviceShows
+	const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 RAFTLOCK_ENDPOINTS=127.0.0.1:7001\n"
 	t.Run("laptop", func(t *testing.T) {
-		const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 RAFTLOCK_ENDPOINTS=127.0.0.1:7001\n"
 		start := strings.Replace(blocks[0], "go -C examples/service run .", "./service", 1)
 		output := runInWorkspace(t, setup+defaults+pasted(start)+"shows_job 127.0.0.1:8081\n"+blocks[1]+"interrupt")
 		wantInOutput(t, output, "bill 1\nbill 2\n", "writing the report", "billing/report .*Berlin")
+	})
+	t.Run("shutdown", func(t *testing.T) {
+		wantInOutput(t, runInWorkspace(t, setup+defaults+requestDuringShutdown), "answer: bill 1\n")
 	})
 	t.Run("Kubernetes", func(t *testing.T) {
 		output := runInWorkspace(t, setup+billingPods+blocks[2]+`

@@ -25,6 +25,7 @@ func TestBillsAndReportsSurviveFaults(t *testing.T) {
 		source, db := createDatabase(t)
 		s.Invariant(func() error { return findDuplicates(db) })
 		s.Go(func(ctx context.Context) { placeOrders(ctx, t, s, db) })
+		s.OnRecovered(func() { wantNewBills(t, db) })
 		s.Run(3, func(ctx context.Context, p *testcluster.Process) error {
 			pool, err := p.OpenDB("sqlite", source)
 			if err != nil {
@@ -88,6 +89,21 @@ func placeOrders(ctx context.Context, t *testing.T, s *testcluster.Scenario, db 
 	}
 	if orders.Wait(); confirmed.Load() == 0 {
 		t.Error("no order was billed")
+	}
+}
+
+// wantNewBills checks that billing goes on after the faults.
+func wantNewBills(t *testing.T, db *sql.DB) {
+	count := func() (bills int) {
+		if err := db.QueryRow("SELECT count(*) FROM bills").Scan(&bills); err != nil {
+			t.Error(err)
+		}
+		return bills
+	}
+	before := count()
+	time.Sleep(20 * time.Second)
+	if count() == before {
+		t.Error("nobody is billed after the faults")
 	}
 }
 

@@ -28,9 +28,13 @@ func openDatabase(url string) (*sql.DB, fence.Dialect, error) {
 	return db, dialect, err
 }
 
+// schema runs at each start. It has no CREATE INDEX, because in PostgreSQL that blocks all writers
+// of the table, even if the index exists. The key only speeds up lookups: it is the lock that keeps
+// the numbers unique.
 const schema = `
-CREATE TABLE IF NOT EXISTS bills (customer TEXT NOT NULL, order_id TEXT NOT NULL, number BIGINT NOT NULL);
-CREATE INDEX IF NOT EXISTS bills_by_customer ON bills (customer, number);
+CREATE TABLE IF NOT EXISTS bills (
+	customer TEXT NOT NULL, order_id TEXT NOT NULL, number BIGINT NOT NULL,
+	PRIMARY KEY (customer, order_id, number));
 CREATE TABLE IF NOT EXISTS reports (due TEXT NOT NULL, bills BIGINT NOT NULL)`
 
 // migrate creates the tables. The instances take turns.

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/fence"
@@ -17,7 +19,12 @@ import (
 func (s service) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /bills/{customer}/{order}", func(w http.ResponseWriter, r *http.Request) {
-		number, err := s.bill(r.Context(), r.PathValue("customer"), r.PathValue("order"))
+		order := r.PathValue("order")
+		if len(order) > 256 || !utf8.ValidString(order) || strings.ContainsRune(order, 0) { // PostgreSQL could not store it
+			http.Error(w, "invalid order", http.StatusBadRequest)
+			return
+		}
+		number, err := s.bill(r.Context(), r.PathValue("customer"), order)
 		switch {
 		case err == nil:
 			render(r.Context(), w, number)

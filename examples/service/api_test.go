@@ -39,7 +39,10 @@ func TestAnswers(t *testing.T) {
 		want("/bills/ada/a", http.StatusOK, "bill 1")
 		want("/bills/ada/b", http.StatusOK, "bill 2")
 		want("/bills/ada/a", http.StatusOK, "bill 1")
-		want("/bills/"+strings.Repeat("x", 300)+"/a", http.StatusBadRequest, "invalid")
+		want("/bills/"+strings.Repeat("x", 300)+"/a", http.StatusBadRequest, "invalid customer")
+		for _, order := range []string{strings.Repeat("x", 300), "%ff", "%00"} {
+			want("/bills/ada/"+order, http.StatusBadRequest, "invalid order")
+		}
 
 		err := client.Do(t.Context(), cluster.Client(), "billing/customers/bob", func(ctx context.Context, token int64) error {
 			want("/bills/bob/a", http.StatusConflict, "busy")

@@ -28,10 +28,10 @@ func (s service) handler() http.Handler {
 		switch {
 		case err == nil:
 			render(r.Context(), w, number)
-		case errors.Is(err, client.ErrLockHeld):
-			http.Error(w, "this customer is busy: try again", http.StatusConflict)
 		case errors.Is(err, client.ErrLockLost), errors.Is(err, fence.ErrStale):
 			http.Error(w, "another instance took over: try again", http.StatusConflict)
+		case errors.Is(err, client.ErrLockHeld):
+			http.Error(w, "this customer is busy: try again", http.StatusConflict)
 		case errors.Is(err, client.ErrInvalidArgument):
 			http.Error(w, "invalid customer", http.StatusBadRequest)
 		default: // an overload, or an outage of the locks or the database

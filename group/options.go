@@ -102,6 +102,8 @@ func WithCapacity(n int) Option { return func(p *participant) { p.capacity = &n 
 // 15 s at most, an instance with the new list takes unowned items only up to twice its even share. So
 // some new items may wait until half of the instances have the list. With [WithSticky], no running
 // item moves meanwhile, and an item that one instance has removed does not start on the others.
+//
+// If the lists differ for an hour, an instance logs that two groups seem to share one name.
 func WithItems(lists <-chan []string) Option { return func(p *participant) { p.lists = lists } }
 
 // participant is one instance's part in a group.

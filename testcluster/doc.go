@@ -88,7 +88,8 @@
 //	})
 //
 // Call t.Run and t.Parallel outside the bubble. A test that hangs there usually waits for
-// a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints.
+// a socket: look for "[IO wait, synctest bubble" in the stacks that go test prints. Use net.Pipe or
+// httptest.ResponseRecorder instead. A goroutine that waits for a mutex also stops virtual time.
 //
 // The examples are tests of a crash, a network partition and a rollout, which you can copy.
 // [docs/guides/first-steps.md] has a complete test of a service.

@@ -44,7 +44,7 @@ func placeOrder(ctx context.Context, db *sql.DB, locks client.RaftLockClient) er
 
 func runReports(ctx context.Context, fenced *fence.DB, locks client.RaftLockClient) error {
 	return schedule.Run(ctx, locks, "shop/report", "0 2 * * *", func(ctx context.Context, due time.Time, token int64) error {
-		_, err := fenced.Once(ctx, "report", token, due, func(tx *sql.Tx) error {
+		_, err := fenced.Once(ctx, "shop/report", token, due, func(tx *sql.Tx) error {
 			_, err := tx.ExecContext(ctx, "INSERT INTO reports (total) SELECT count(*) FROM orders")
 			return err
 		})

@@ -61,6 +61,6 @@ func (p *Peers) warnUnreachable(name, why string) {
 	case !cutOff:
 		p.life.Logger.Warn("member is unreachable; check its process and the network", "peer", name, "reason", why)
 	default:
-		p.life.Logger.Warn("no quorum: this member cannot serve; restart the unreachable members or fix the network; if they are permanently lost, see `raftlock recover --help`", "peer", name, "reason", why)
+		p.life.Logger.Warn("no quorum: this member cannot serve; restart the unreachable members or fix the network; if they are permanently lost, wait for the arbiter's takeover, or without an arbiter see `raftlock recover --help`", "peer", name, "reason", why)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
@@ -83,7 +84,7 @@ func TestDeploymentsSetVariablesThatExist(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range regexp.MustCompile(`RAFTLOCK_[A-Z_]+`).FindAllString(string(text), -1) {
-			if !strings.Contains(help.String(), "[$"+name+"]") {
+			if name != connect.SecretVariable && !strings.Contains(help.String(), "[$"+name+"]") { // a flag would show the secret in ps
 				t.Errorf("%s sets %s, which no flag reads", file, name)
 			}
 		}

@@ -59,7 +59,7 @@ func TestLongMembersAreScaled(t *testing.T) {
 	s.members = 3
 	for _, i := range []int{4, 3} {
 		s.finish(i)
-		s.awaitFailure(i, raftlock.ErrRemoved.Error(), func() { s.remove(i) })
+		s.awaitFailure(i, strings.TrimPrefix(raftlock.ErrRemoved.Error(), "raftlock: "), func() { s.remove(i) })
 		s.start(i) // a client now, with a member's old volume
 	}
 	s.roll(3)
@@ -70,7 +70,7 @@ func TestLongMembersAreScaled(t *testing.T) {
 	s.members = 4
 	s.stop(3)
 	s.publish(s.launch(3))
-	s.awaitFailure(3, raftlock.ErrRemoved.Error(), func() {})
+	s.awaitFailure(3, strings.TrimPrefix(raftlock.ErrRemoved.Error(), "raftlock: "), func() {})
 	s.deleteVolume(3)
 	s.start(3)
 	s.awaitVoters(4)

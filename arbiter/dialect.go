@@ -1,6 +1,8 @@
 package arbiter
 
 import (
+	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,19 +11,21 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-const table = "raftlock_arbiter"
+const tableName = "raftlock_arbiter"
 
 // statements is the SQL of one dialect. Each statement is a transaction of its own, so a frozen
 // instance cannot keep the row locked, and a connection pooler may send each to another session.
 type statements struct {
-	schema string
-	load   string // (name) returns whether the server is read-only, the version and the record
-	insert string // (version, record, name)
-	update string // (version, record, name, old version)
+	dialect fence.Dialect
+	schema  string
+	load    string // (name) returns whether the server is read-only, the version and the record
+	insert  string // (version, record, name)
+	update  string // (version, record, name, old version)
 }
 
-func statementsOf(dialect fence.Dialect) (statements, error) {
-	const (
+// statementsOf returns the statements for a table, whose name may have a schema.
+func statementsOf(dialect fence.Dialect, table string) (statements, error) {
+	var (
 		create = `CREATE TABLE IF NOT EXISTS ` + table
 		row    = `, version, record FROM (SELECT 1 AS n) AS one LEFT JOIN ` + table + ` ON name = `
 		insert = `INSERT INTO ` + table + ` (version, record, name) `
@@ -32,33 +36,61 @@ func statementsOf(dialect fence.Dialect) (statements, error) {
 	switch dialect {
 	case fence.PostgreSQL:
 		return statements{
-			schema: create + ` (name TEXT COLLATE "C" PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
-			load:   `SELECT current_setting('transaction_read_only') = 'on'` + row + `$1`,
-			insert: insert + `SELECT $1::text, $2::text, $3::text WHERE ` + durable + ` ON CONFLICT DO NOTHING`,
-			update: `UPDATE ` + table + ` SET version = $1, record = $2 WHERE name = $3 AND version = $4 AND ` + durable,
+			dialect: dialect,
+			schema:  create + ` (name TEXT COLLATE "C" PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
+			load:    `SELECT current_setting('transaction_read_only') = 'on'` + row + `$1`,
+			insert:  insert + `SELECT $1::text, $2::text, $3::text WHERE ` + durable + ` ON CONFLICT DO NOTHING`,
+			update:  `UPDATE ` + table + ` SET version = $1, record = $2 WHERE name = $3 AND version = $4 AND ` + durable,
 		}, nil
 	case fence.MySQL:
 		return statements{
-			schema: create + ` (name VARBINARY(256) PRIMARY KEY, version VARBINARY(64) NOT NULL, record MEDIUMBLOB NOT NULL) ENGINE = InnoDB`,
-			load:   `SELECT concat(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only` + row + `?`,
-			insert: insert + `VALUES (?, ?, ?)`, // IGNORE would also hide other errors
-			update: update,
+			dialect: dialect,
+			schema:  create + ` (name VARBINARY(256) PRIMARY KEY, version VARBINARY(64) NOT NULL, record MEDIUMBLOB NOT NULL) ENGINE = InnoDB`,
+			load:    `SELECT concat(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only` + row + `?`,
+			insert:  insert + `VALUES (?, ?, ?)`, // IGNORE would also hide other errors
+			update:  update,
 		}, nil
 	case fence.SQLite:
 		return statements{
-			schema: create + ` (name TEXT PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
-			load:   `SELECT sqlite_version() IS NULL` + row + `?`, // fails in the other dialects
-			insert: insert + `VALUES (?, ?, ?) ON CONFLICT DO NOTHING`,
-			update: update,
+			dialect: dialect,
+			schema:  create + ` (name TEXT PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
+			load:    `SELECT sqlite_version() IS NULL` + row + `?`, // fails in the other dialects
+			insert:  insert + `VALUES (?, ?, ?) ON CONFLICT DO NOTHING`,
+			update:  update,
 		}, nil
 	}
 	return statements{}, fmt.Errorf("arbiter: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
+}
+
+// detectDialect asks the server, because a driver may be wrapped, or registered under any name.
+func detectDialect(ctx context.Context, conn *sql.Conn) (fence.Dialect, error) {
+	var version string
+	err := conn.QueryRowContext(ctx, "SELECT version()").Scan(&version)
+	switch {
+	case matches(err, "no such function", "database is locked"):
+		return fence.SQLite, nil
+	case err != nil:
+		return 0, fmt.Errorf("ask whether the database is PostgreSQL, MySQL or SQLite: %w", err)
+	case strings.HasPrefix(version, "PostgreSQL"):
+		return fence.PostgreSQL, nil
+	case strings.IndexAny(version, "0123456789") == 0:
+		return fence.MySQL, nil
+	}
+	return 0, fmt.Errorf("the database is %.64q: want PostgreSQL, MySQL, MariaDB or SQLite", version)
 }
 
 var errReadOnly = errors.New("the session cannot write")
 
 func isReadOnly(err error) bool {
 	return errors.Is(err, errReadOnly) || matches(err, "25006", "Error 1290", "Error 1792", "Error 1836")
+}
+
+func isDenied(err error) bool { return matches(err, "42501", "Error 1142", "Error 1143") }
+
+// needsNewSession reports whether another connection may succeed. It may reach the new primary,
+// log in with rotated credentials, be free of a tenant's settings, or open a replaced SQLite file.
+func needsNewSession(err error) bool {
+	return isReadOnly(err) || isDenied(err) || errors.Is(err, errAmbiguous) || matches(err, "readonly database")
 }
 
 func isMissingTable(err error) bool { return matches(err, "42P01", "Error 1146", "no such table") }
@@ -76,24 +108,29 @@ func advice(err error, dialect fence.Dialect) string {
 	switch {
 	case isReadOnly(err):
 		return "the database is read-only, so it may be a replica; connect to the primary: "
-	case matches(err, "42501", "Error 1142", "Error 1143"):
+	case isDenied(err):
 		return "a right is missing; create the table with arbiter.Schema, and grant SELECT, INSERT and UPDATE on it to this user: "
 	case matches(err, "42P05", "26000"):
 		return "a connection pooler has lost a prepared statement; set default_query_exec_mode=exec for pgx, or binary_parameters=yes for lib/pq: "
-	case matches(err, "42703", "42601", "42883", "Error 1054", "Error 1064", "Error 1170", "Error 1273", "Error 1305",
+	case dialect == 0:
+		return ""
+	case isMissingTable(err), matches(err, "42703", "42601", "42883", "Error 1054", "Error 1064", "Error 1170", "Error 1273", "Error 1305",
 		"no such column", "no such function", "unrecognized token"):
 		return fmt.Sprintf("check that the database is %v, and that the table has the columns of arbiter.Schema: ", dialect)
 	}
 	return ""
 }
 
-// matches compares the SQLSTATE of PostgreSQL's drivers, and the text of the others, which have no method in common.
+// matches compares the SQLSTATE of pgx and lib/pq, and the text of the other drivers, which have no method in common.
 func matches(err error, codes ...string) bool {
 	var coded interface{ SQLState() string }
 	if errors.As(err, &coded) && slices.Contains(codes, coded.SQLState()) {
 		return true
 	}
 	return err != nil && slices.ContainsFunc(codes, func(code string) bool {
-		return strings.Contains(code, " ") && strings.Contains(err.Error(), code)
+		if !strings.Contains(code, " ") {
+			code = "SQLSTATE=" + code // as bun's pgdriver writes it
+		}
+		return strings.Contains(err.Error(), code)
 	})
 }

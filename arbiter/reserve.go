@@ -2,9 +2,7 @@ package arbiter
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -14,14 +12,15 @@ const (
 	closeTimeout     = 2 * time.Second // some drivers ignore a context while the network is down
 )
 
-// A reserve keeps one connection of a pool between calls, so that the application cannot take them all.
+// A reserve keeps one connection of a pool between calls, so that the application cannot take them all,
+// neither in the pool nor on the server.
 //
 // Drivers close a connection to cancel its statement. But a slow database also exhausts the pool,
 // and the application would get the free slot. So a call whose context ends leaves its statement
 // running, until another connection can take its place.
 type reserve struct {
-	pool      *sql.DB
-	idle      chan *sql.Conn // holds at most one
+	pool      pool
+	idle      chan *connection // holds at most one
 	abandoned atomic.Pointer[statement]
 }
 
@@ -37,13 +36,13 @@ func (r *reserve) run(ctx context.Context, fn query) error {
 	if err != nil {
 		return err
 	}
-	keep := r.pool.Stats().MaxOpenConnections != 1 // the application needs the only connection, too
+	keep := r.pool.canSpare()
 	work, cancel := context.WithTimeout(context.WithoutCancel(ctx), statementTimeout)
 	s := &statement{cancel: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(s.done)
 		defer cancel()
-		s.err = fn(work, conn)
+		s.err = fn(work, conn.Conn)
 		usable := keep && (s.err == nil || conn.PingContext(work) == nil) && work.Err() == nil
 		if !usable || !r.put(conn) {
 			_ = conn.Close() // the pool drops it if it is broken
@@ -62,46 +61,48 @@ func (r *reserve) run(ctx context.Context, fn query) error {
 }
 
 // take returns the reserved connection, or one of the pool, whichever is free first.
-func (r *reserve) take(ctx context.Context) (*sql.Conn, error) {
+func (r *reserve) take(ctx context.Context) (*connection, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	select {
 	case conn := <-r.idle:
-		if stats := r.pool.Stats(); stats.InUse > 1 && stats.Idle == 0 {
+		if !r.pool.isQuiet() {
 			return conn, nil
 		}
 		_ = conn.Close() // nobody competes for it, so let the pool check its health and its lifetime
 	default:
 	}
 	wait, stop := context.WithCancel(ctx)
-	var reserved *sql.Conn
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		select {
-		case reserved = <-r.idle:
-			stop()
-		case <-wait.Done():
+	defer stop()
+	opened, failed := make(chan *connection), make(chan error, 1)
+	go func() { // lib/pq ignores the context during a login
+		conn, err := r.pool.connect(wait)
+		if err != nil {
+			failed <- err
+			return
 		}
-	})
-	conn, err := r.pool.Conn(wait)
-	stop()
-	watcher.Wait()
-	switch stats := r.pool.Stats(); {
-	case reserved != nil && err == nil:
-		_ = conn.Close()
-		return reserved, nil
-	case reserved != nil:
-		return reserved, nil
-	case err != nil && stats.MaxOpenConnections > 0 && stats.InUse >= stats.MaxOpenConnections:
-		return nil, fmt.Errorf("the pool has no free connection (%d in use); give the arbiter a sql.DB of its own: %w", stats.InUse, err)
+		select {
+		case opened <- conn:
+		case <-wait.Done():
+			_ = conn.Close()
+		}
+	}()
+	select {
+	case conn := <-r.idle:
+		return conn, nil
+	case conn := <-opened:
+		return conn, nil
+	case err := <-failed:
+		return nil, r.pool.explain(err)
+	case <-ctx.Done():
+		return nil, r.pool.explain(fmt.Errorf("no connection to the database in time: %w", ctx.Err()))
 	}
-	return conn, err
 }
 
 // put reports whether conn has become the reserved connection. It takes the place of an abandoned
 // statement's connection. Close may still have to wait for that statement, so it stays on record.
-func (r *reserve) put(conn *sql.Conn) bool {
+func (r *reserve) put(conn *connection) bool {
 	if s := r.abandoned.Load(); s != nil {
 		s.cancel()
 	}
@@ -122,7 +123,7 @@ func (r *reserve) abandon(s *statement) *statement {
 	return previous
 }
 
-// Close returns the reserved connection to the pool. The next call reserves one again.
+// Close frees the reserved connection. The next call reserves one again.
 func (r *reserve) Close() error {
 	if s := r.abandon(nil); s != nil {
 		select {

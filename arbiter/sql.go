@@ -8,40 +8,44 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/fence"
 )
 
-// SQL returns a store that keeps the record in one row of the table raftlock_arbiter. The name
-// identifies the row, and has 1 to 256 bytes of UTF-8. SQL does not contact the database. If an
-// argument is invalid, embed.Open and each method return an error that says so.
+// SQL is like [OpenSQL], but borrows its connections from the application's pool. Prefer OpenSQL,
+// because a shared pool cannot promise that the locks go on:
 //
-// The store needs the rights SELECT, INSERT and UPDATE on the table. It creates the table if that
-// is missing, or you apply [Schema]. db must lead to the primary: a read-only server is refused.
+//   - From its first call until the member ends, the store keeps one connection of db, unless db is
+//     limited to one. If that connection breaks while the pool is exhausted, the store waits for
+//     another like any caller. With lib/pq, a connection to a dead host keeps its slot in the pool.
+//   - After a failover that leaves the pool's idle connections silent, each of them costs one call,
+//     which is an eighth of the grace period. Eight of them stop the locks for a while.
+//   - While the pool has no idle connection, the reserved one may outlive its ConnMaxLifetime. It is
+//     replaced when it breaks or loses its rights.
+//   - If the application changes the schema of pooled connections, the store may have to close some
+//     of them to find its table. See [OpenSQL] for where it looks.
 //
-// From its first call until the member ends, the store keeps one connection of db, unless db is
-// limited to one. If that connection breaks while the pool is exhausted, the store waits for another
-// like any caller. To rule that out, or if db has only one connection, give it a sql.DB of its own.
-//
-// The store keeps no state in a session, so it works behind PgBouncer in transaction mode.
-// There, turn off the prepared statements of your driver, and keep a server connection free.
+// The name has 1 to 256 bytes of UTF-8. Control characters and outer spaces are part of it, and the
+// member logs a warning about them. SQL does not contact the database. If an argument is invalid,
+// embed.Open and each method return an error that says so.
 func SQL(db *sql.DB, dialect fence.Dialect, name string) Store {
-	s := &sqlStore{reserve: reserve{pool: db, idle: make(chan *sql.Conn, 1)}, dialect: dialect, name: name}
-	s.sql, s.invalid = statementsOf(dialect)
+	s := newSQLStore(sharedPool{db}, name)
+	s.dialect, s.local = dialect, dialect == fence.SQLite
+	_, err := Schema(dialect)
+	s.invalid = errors.Join(s.invalid, err)
 	if db == nil {
 		s.invalid = errors.Join(s.invalid, errors.New("arbiter: the database is nil"))
-	}
-	if name == "" || len(name) > 256 || !utf8.ValidString(name) || strings.Contains(name, "\x00") {
-		s.invalid = errors.Join(s.invalid, fmt.Errorf("arbiter: invalid name %.64q: want 1 to 256 bytes of UTF-8, without NUL", name))
 	}
 	return s
 }
 
-// Schema returns the statement that creates the table of [SQL], as a script for a migration tool.
+// Schema returns the statement that creates the table of [OpenSQL] and [SQL], as a script for a migration tool.
 func Schema(dialect fence.Dialect) (string, error) {
-	s, err := statementsOf(dialect)
+	s, err := statementsOf(dialect, tableName)
 	if err != nil {
 		return "", err
 	}
@@ -50,21 +54,56 @@ func Schema(dialect fence.Dialect) (string, error) {
 
 type sqlStore struct {
 	reserve
-	dialect fence.Dialect
-	name    string
-	sql     statements
-	invalid error
+	name     string
+	dialect  fence.Dialect // 0 if the connections are the store's own, and it asks the server
+	local    bool
+	location string
+	invalid  error
+
+	sql      atomic.Pointer[statements] // set once, by the first call that finds the table's schema
+	searched atomic.Bool                // a call has tried the pool's idle connections for that
 }
 
-func (s *sqlStore) String() string  { return fmt.Sprintf("row %q of table %s", s.name, table) }
+func newSQLStore(pool pool, name string) *sqlStore {
+	s := &sqlStore{reserve: reserve{pool: pool, idle: make(chan *connection, 1)}, name: name}
+	if name == "" || len(name) > 256 || !utf8.ValidString(name) || strings.Contains(name, "\x00") {
+		s.invalid = fmt.Errorf("arbiter: invalid name %.64q: want 1 to 256 bytes of UTF-8, without NUL", name)
+	}
+	return s
+}
+
+func (s *sqlStore) String() string  { return fmt.Sprintf("row %q of table %s", s.name, tableName) }
 func (s *sqlStore) Validate() error { return s.invalid }
+
+// KeepsSecrets tells package embed that it may store the cluster's secret with the record.
+func (s *sqlStore) KeepsSecrets() bool { return true }
+
+// IsLocal reports whether the database is SQLite, so that all instances run on this host.
+func (s *sqlStore) IsLocal() bool { return s.local }
+
+// Location returns a hash that identifies the database and the row across restarts, or "" if the
+// store has no data source name.
+func (s *sqlStore) Location() string { return s.location }
+
+// Warnings returns what package embed logs about the arguments.
+func (s *sqlStore) Warnings() []string {
+	if !hasInvisibleCharacters(s.name) {
+		return nil
+	}
+	return []string{fmt.Sprintf("the arbiter's name %q has control characters or outer spaces; an instance that spells it without them uses another record", s.name)}
+}
+
+func hasInvisibleCharacters(name string) bool {
+	isInvisible := func(r rune) bool { return unicode.IsControl(r) || r == '\uFEFF' }
+	return name != strings.TrimSpace(name) || strings.ContainsFunc(name, isInvisible)
+}
 
 func (s *sqlStore) Load(ctx context.Context) ([]byte, string, error) {
 	var record []byte
 	var version sql.NullString
-	err := s.do(ctx, "read", func(ctx context.Context, conn *sql.Conn) error {
+	err := s.do(ctx, "read", func(ctx context.Context, conn *sql.Conn, stmts *statements) error {
 		var readOnly bool
-		err := conn.QueryRowContext(ctx, s.sql.load, s.name).Scan(&readOnly, &version, &record)
+		err := conn.QueryRowContext(ctx, stmts.load, s.name).Scan(&readOnly, &version, &record)
 		if err == nil && readOnly {
 			return errReadOnly
 		}
@@ -80,11 +119,12 @@ func (s *sqlStore) Load(ctx context.Context) ([]byte, string, error) {
 }
 
 func (s *sqlStore) Swap(ctx context.Context, version string, record []byte) error {
-	text, args := s.sql.insert, []any{rand.Text(), string(record), s.name}
-	if version != "" {
-		text, args = s.sql.update, append(args, version)
-	}
-	return s.do(ctx, "write", func(ctx context.Context, conn *sql.Conn) error {
+	next, content := rand.Text(), string(record)
+	return s.do(ctx, "write", func(ctx context.Context, conn *sql.Conn, stmts *statements) error {
+		text, args := stmts.insert, []any{next, content, s.name}
+		if version != "" {
+			text, args = stmts.update, append(args, version)
+		}
 		result, err := conn.ExecContext(ctx, text, args...)
 		if matches(err, "Error 1062") { // MySQL's duplicate key
 			return ErrConflict
@@ -102,39 +142,88 @@ func (s *sqlStore) Swap(ctx context.Context, version string, record []byte) erro
 
 type query func(context.Context, *sql.Conn) error
 
+// A rowQuery reads or writes the record.
+type rowQuery func(context.Context, *sql.Conn, *statements) error
+
 // do runs q on the reserved connection. If it returns an error, q may still be running.
-func (s *sqlStore) do(ctx context.Context, action string, q query) error {
+//
+// It repeats nothing that a connection has failed to do, so the caller sees each failure and each delay.
+func (s *sqlStore) do(ctx context.Context, action string, q rowQuery) error {
 	if s.invalid != nil {
 		return s.invalid
 	}
-	q = s.withTable(q)
-	if s.dialect == fence.MySQL {
-		q = withAutocommit(q)
-	}
-	err := s.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		err := q(ctx, conn)
-		if isReadOnly(err) {
-			discard(conn) // after a failover, a new connection reaches the new primary
+	attempt := func(ctx context.Context, conn *sql.Conn) error {
+		err := s.runOn(ctx, conn, q)
+		if needsNewSession(err) {
+			discard(conn)
 		}
 		return err
-	})
-	if err != nil {
-		return fmt.Errorf("%s %v: %s%w", action, s, advice(err, s.dialect), err)
 	}
-	return nil
+	err := s.run(ctx, attempt)
+	if errors.Is(err, errAmbiguous) && !s.searched.Swap(true) {
+		// Each attempt closes a connection that a tenant may have changed, so the last gets a new one.
+		for left := s.pool.idleConnections(); left >= 0 && errors.Is(err, errAmbiguous); left-- {
+			err = s.run(ctx, attempt)
+		}
+	}
+	if err == nil {
+		return nil
+	}
+	dialect := s.dialect
+	if stmts := s.sql.Load(); stmts != nil {
+		dialect = stmts.dialect
+	}
+	return fmt.Errorf("%s %v: %s%w", action, s, advice(err, dialect), err)
+}
+
+func (s *sqlStore) runOn(ctx context.Context, conn *sql.Conn, q rowQuery) error {
+	stmts, err := s.statements(ctx, conn)
+	if err != nil {
+		return err
+	}
+	run := withTable(stmts, q)
+	if stmts.dialect == fence.MySQL {
+		run = withAutocommit(run)
+	}
+	return run(ctx, conn)
+}
+
+// statements names the table with its schema, so that no later state of a session can redirect them.
+func (s *sqlStore) statements(ctx context.Context, conn *sql.Conn) (*statements, error) {
+	if stmts := s.sql.Load(); stmts != nil {
+		return stmts, nil
+	}
+	dialect, isOwn := s.dialect, s.dialect == 0
+	var err error
+	if isOwn {
+		dialect, err = detectDialect(ctx, conn)
+	}
+	if err != nil {
+		return nil, err
+	}
+	table, err := findTable(ctx, conn, dialect, s.name, isOwn)
+	if err != nil {
+		return nil, err
+	}
+	stmts, err := statementsOf(dialect, table)
+	if err != nil {
+		return nil, err
+	}
+	s.sql.CompareAndSwap(nil, &stmts)
+	return s.sql.Load(), nil
 }
 
 // withTable creates the table if q misses it. It repeats q only after errors that have changed nothing.
-func (s *sqlStore) withTable(q query) query {
+func withTable(stmts *statements, q rowQuery) query {
 	const longestPause = 32 * time.Millisecond // half a second in total
 	return func(ctx context.Context, conn *sql.Conn) error {
 		for pause := time.Duration(0); ; pause += time.Millisecond {
-			err := q(ctx, conn)
+			err := q(ctx, conn, stmts)
 			if pause > longestPause || !isMissingTable(err) && !isRolledBack(err) {
 				return err
 			}
 			if isMissingTable(err) {
-				_, err := conn.ExecContext(ctx, s.sql.schema)
+				_, err := conn.ExecContext(ctx, stmts.schema)
 				if err != nil && !isCreateConflict(err) && !isRolledBack(err) {
 					return fmt.Errorf("create the missing table: %w", err)
 				}

@@ -22,8 +22,17 @@ func TestArbiterOnPostgreSQL(t *testing.T) {
 	t.Run("pq, serializable by default", func(t *testing.T) {
 		checkArbiter(t, database{dialect: d.dialect, driver: "postgres", source: d.source + " default_transaction_isolation=serializable"})
 	})
+	t.Run("OpenSQL", func(t *testing.T) {
+		t.Run("pgx", func(t *testing.T) { checkOpenSQL(t, "pgx", d.source) })
+		t.Run("pq", func(t *testing.T) { checkOpenSQL(t, "postgres", d.source) })
+		t.Run("bun", func(t *testing.T) {
+			_, dir, _ := strings.Cut(d.source, "host=")
+			checkOpenSQL(t, "pg", "unix://postgres@postgres"+dir+"/.s.PGSQL.5432?sslmode=disable&client_encoding=UTF8")
+		})
+	})
 	t.Run("PgBouncer", func(t *testing.T) {
 		source := startBouncerForArbiter(t, d.source)
+		checkOpenSQL(t, "pgx", source+" default_query_exec_mode=exec")
 		checkArbiter(t, database{dialect: d.dialect, driver: "pgx", source: source + " default_query_exec_mode=exec"})
 		checkArbiter(t, database{dialect: d.dialect, driver: "postgres", source: source + " binary_parameters=yes"})
 	})
@@ -50,6 +59,7 @@ func TestArbiterOnMariaDB(t *testing.T) {
 	d := database{dialect: fence.MySQL, driver: "mysql", source: startMariaDB(t)}
 	admin := connect(t, d.driver, d.source)
 	checkArbiter(t, d)
+	t.Run("OpenSQL", func(t *testing.T) { checkOpenSQL(t, d.driver, d.source) })
 	t.Run("without autocommit, serializable by default", func(t *testing.T) {
 		source := d.source + "?autocommit=0&clientFoundRows=true&interpolateParams=true&tx_isolation='SERIALIZABLE'"
 		arbiterConforms(t, d, connect(t, d.driver, source))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"io"
 	"strings"
 	"testing"
 
@@ -92,9 +91,7 @@ func arbiterConforms(t *testing.T, d database, pool *sql.DB) {
 }
 
 func openArbiter(t *testing.T, d database, pool *sql.DB, name string) arbiter.Store {
-	store := arbiter.SQL(pool, d.dialect, name)
-	t.Cleanup(func() { must(t, store.(io.Closer).Close()) })
-	return store
+	return closing(t, arbiter.SQL(pool, d.dialect, name))
 }
 
 func renewRecord(t *testing.T, store arbiter.Store) {

@@ -1,0 +1,134 @@
+package arbiter
+
+import (
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// OpenSQL returns a store that keeps the record in one row of the table raftlock_arbiter, in
+// PostgreSQL, MySQL, MariaDB or SQLite. driverName and source are the arguments of [sql.Open], and
+// your program imports the driver. The name identifies the row. It has 1 to 256 bytes of UTF-8,
+// without control characters or outer spaces, and its letter case matters.
+//
+// OpenSQL does not contact the database. If an argument is invalid, embed.Open and each method
+// return an error that says so. The store removes source and its password from the driver's errors.
+//
+// # Connections
+//
+// The store keeps one connection of its own, so a busy application cannot starve it. If that
+// connection breaks, falls silent, turns read-only or loses its rights, one call fails, and the next
+// opens another. The driver then reads source again, with the password files and certificates that
+// it names. For credentials from elsewhere, use [OpenSQLConnector].
+//
+// source must lead to the primary: a read-only server is refused. The store keeps no state in a
+// server's session, so it works behind PgBouncer in transaction mode. There, turn off the prepared
+// statements of your driver, and keep a server connection free.
+//
+// With SQLite, all instances run on one host and open the same file. A database in memory is refused.
+// SQLite has one writer at a time, so give the arbiter a file of its own if the application's
+// transactions can last longer than a few seconds.
+//
+// # The table
+//
+// The store needs the rights SELECT, INSERT and UPDATE on the table. It creates the table if that is
+// missing, or you apply [Schema]. It chooses the table's schema once, and names it in each statement.
+//
+// The table belongs where a new session looks before it runs any statement: on the search_path that
+// source, the role or the database sets, or in the MySQL database that source names. A session's SET
+// search_path or USE may be a tenant's, which a pool has passed on. So the store follows it only to a
+// row that the default schema lacks, or to the only such table. If it cannot tell which record is
+// meant, it returns an error that names the schemas. To separate two environments by schema, set
+// search_path in source or for the role, and not with SET.
+func OpenSQL(driverName, source, name string) Store {
+	from := dataSource(strings.TrimSpace(source))
+	open := func() (*sql.DB, error) { return sql.Open(driverName, string(from)) }
+	s := newOwnStore(ownPool{open: open, redact: from.redact}, name)
+	s.local = isSQLite(driverName)
+	switch {
+	case !slices.Contains(sql.Drivers(), driverName):
+		s.invalid = errors.Join(s.invalid, unknownDriver(driverName))
+	case from == "":
+		s.invalid = errors.Join(s.invalid, errors.New("arbiter: the data source name is empty: check the variable that it comes from"))
+	default:
+		if db, err := open(); err == nil { // otherwise, each call reports the error
+			s.local = s.local || isSQLite(typeOf(db.Driver()))
+			_ = db.Close()
+		}
+		if s.local && from.isInMemory() {
+			s.invalid = errors.Join(s.invalid, fmt.Errorf("arbiter: %w", errInMemory))
+		}
+		s.location = from.location(s.local, name)
+	}
+	return s
+}
+
+// OpenSQLConnector is like [OpenSQL], for a database that a data source name cannot describe, such
+// as one with short-lived credentials. The store calls connector for each new connection, and never
+// closes it. connector must open connections, and not borrow them from the application's pool, as
+// pgx's GetPoolConnector does.
+func OpenSQLConnector(connector driver.Connector, name string) Store {
+	type unclosable struct{ driver.Connector } // sql.DB closes a connector that has the method
+	open := func() (*sql.DB, error) { return sql.OpenDB(unclosable{connector}), nil }
+	s := newOwnStore(ownPool{open: open, redact: dataSource("").redact}, name)
+	if connector == nil {
+		s.invalid = errors.Join(s.invalid, errors.New("arbiter: the connector is nil"))
+		return s
+	}
+	s.local = isSQLite(typeOf(connector.Driver()))
+	return s
+}
+
+func newOwnStore(pool ownPool, name string) *sqlStore {
+	if strings.Contains(name, "://") && len(dataSource(name).passwords()) > 0 {
+		s := newSQLStore(pool, "") // so that no message shows it
+		s.invalid = errors.New("arbiter: the name looks like a data source name: the arguments are the driver, the source and the name")
+		return s
+	}
+	s := newSQLStore(pool, name)
+	if s.invalid == nil && hasInvisibleCharacters(name) {
+		s.invalid = fmt.Errorf("arbiter: invalid name %.64q: want no control characters and no outer spaces", name)
+	}
+	return s
+}
+
+var driverNamePattern = regexp.MustCompile(`^[\w/-]{0,40}\s*$`)
+
+func unknownDriver(name string) error {
+	imports := map[string]string{
+		"pgx":      "github.com/jackc/pgx/v5/stdlib",
+		"pgx/v5":   "github.com/jackc/pgx/v5/stdlib",
+		"postgres": "github.com/lib/pq",
+		"pg":       "github.com/uptrace/bun/driver/pgdriver",
+		"mysql":    "github.com/go-sql-driver/mysql",
+		"sqlite":   "modernc.org/sqlite",
+		"sqlite3":  "github.com/mattn/go-sqlite3",
+	}
+	switch path, known := imports[name]; {
+	case known:
+		return fmt.Errorf("arbiter: the SQL driver %q is not linked: add import _ %q", name, path)
+	case driverNamePattern.MatchString(name):
+		return fmt.Errorf("arbiter: unknown SQL driver %q: import its package, or use one of %q", name, sql.Drivers())
+	}
+	// It may be the source, with its password.
+	return fmt.Errorf("arbiter: the first argument is not the name of a SQL driver: want one of %q", sql.Drivers())
+}
+
+func isSQLite(driver string) bool { return strings.Contains(strings.ToLower(driver), "sqlite") }
+
+// typeOf returns the import path and the name of a driver's type.
+func typeOf(d driver.Driver) string {
+	t := reflect.TypeOf(d)
+	if t == nil {
+		return ""
+	}
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.PkgPath() + "." + t.Name()
+}

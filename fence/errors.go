@@ -3,6 +3,7 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // ErrStale is returned if the resource has already seen a higher token, which means that the caller
@@ -28,6 +29,9 @@ var ErrTxEnded = errors.New("fence: the transaction ended early")
 // matches that cause. [DB.Once] is safe to repeat. Repeat Tx only if its function is idempotent.
 var ErrOutcomeUnknown = errors.New("fence: the outcome of the commit is unknown")
 
+// tokensPerHour is how far the first tokens of two clusters differ for each hour between their starts.
+const tokensPerHour = int64(time.Hour / time.Microsecond)
+
 // StaleError describes a rejected token. It wraps [ErrStale].
 type StaleError struct {
 	Resource string // the name of the resource
@@ -36,7 +40,13 @@ type StaleError struct {
 }
 
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("%v: resource %q has seen token %d, refused token %d", ErrStale, e.Resource, e.Greatest, e.Token)
+	text := fmt.Sprintf("%v: resource %q has seen token %d, refused token %d", ErrStale, e.Resource, e.Greatest, e.Token)
+	// A recovery of the same cluster also makes the tokens jump, so the cure comes with its condition.
+	if hours := (e.Greatest - e.Token) / tokensPerHour; hours >= 1 {
+		text += fmt.Sprintf(" (%d h ahead: if new holders are refused too, the stored token is from another cluster,"+
+			" as in a copy of production's data; then stop all holders, and reset the stored tokens to 0)", hours)
+	}
+	return text
 }
 
 // Unwrap returns [ErrStale].

@@ -24,6 +24,7 @@ var (
 //
 // A new token is committed by itself, so that it survives a rollback of the work. The work's
 // transaction then holds a lock on the token, for which the next token has to wait.
+// With SingleCommit, the work's transaction stores a new token if it need not wait for that.
 type call struct {
 	*DB
 	name  string
@@ -32,11 +33,16 @@ type call struct {
 	aside int64      // the due time of the run's row while the work runs
 }
 
-// eachName calls step with a call for each name, until one fails. The order is fixed, to prevent deadlocks.
-func (c call) eachName(step func(call) error) error {
+// names returns all names of the call. The order is fixed, to prevent deadlocks.
+func (c call) names() []string {
 	names := append([]string{c.name}, c.and...)
 	slices.Sort(names)
-	for _, c.name = range slices.Compact(names) {
+	return slices.Compact(names)
+}
+
+// eachName calls step with a call for each name, until one fails.
+func (c call) eachName(step func(call) error) error {
+	for _, c.name = range c.names() {
 		if err := step(c); err != nil {
 			return err
 		}
@@ -85,11 +91,17 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		return false, fmt.Errorf("fence: begin a transaction for %q: %w", c.name, c.explain(ctx, err))
 	}
 	err = c.finish(ctx, tx, fn)
+	if err == nil && c.committed != nil {
+		c.committed.add(c.name, c.token)
+	}
 	return err == nil, err
 }
 
 // open returns a transaction during which the stored token is c.token.
 func (c call) open(ctx context.Context) (*transaction, error) {
+	if tx, err := c.openUnopposed(ctx); err != errBusy {
+		return tx, err
+	}
 	if err := c.eachName(func(c call) error { return c.storeToken(ctx) }); err != nil {
 		return nil, err
 	}
@@ -97,9 +109,14 @@ func (c call) open(ctx context.Context) (*transaction, error) {
 }
 
 // storeToken commits c.token if it is new, after all transactions with lower tokens have ended.
-func (c call) storeToken(ctx context.Context) error {
-	// This read takes no lock. In MySQL, locking a missing row would block its neighbours.
-	if stored, err := c.check(c.peek(ctx, c.sql.read, c.name)); err != nil || stored {
+func (c call) storeToken(ctx context.Context) (err error) {
+	var stored bool
+	if c.dialect == PostgreSQL {
+		stored, err = c.offerPostgres(ctx)
+	} else { // this read takes no lock. In MySQL, locking a missing row would block its neighbours
+		stored, err = c.check(c.peek(ctx, c.sql.read, c.name))
+	}
+	if err != nil || stored {
 		return err
 	}
 	level := sql.LevelReadCommitted
@@ -150,6 +167,11 @@ func (c call) hold(ask asker, s session) (err error) {
 	if err != nil {
 		return err
 	}
+	return c.verify(ask)
+}
+
+// verify is the last step of hold.
+func (c call) verify(ask asker) error {
 	stored, err := c.check(ask(c.sql.share, c.name))
 	if err == nil && !stored {
 		return errTokenGone
@@ -159,26 +181,31 @@ func (c call) hold(ask asker, s session) (err error) {
 
 // admit prepares the transaction for the work.
 func (c call) admit(ctx context.Context, tx *transaction) error {
-	if err := c.eachName(func(c call) error { return c.hold(askOn(ctx, tx), tx.session) }); err != nil {
-		return err
-	}
-	if c.due != nil {
-		if err := c.claimRun(ctx, tx); err != nil {
+	if c.dialect == PostgreSQL {
+		if admitted, err := c.admitScript().run(ctx, tx); err != nil || admitted {
 			return err
 		}
+		return c.holdAndClaim(ctx, tx) // finds out why
+	}
+	if err := c.holdAndClaim(ctx, tx); err != nil {
+		return err
 	}
 	_, err := tx.ExecContext(ctx, c.sql.guard)
 	return err
 }
 
+func (c call) holdAndClaim(ctx context.Context, tx *transaction) error {
+	err := c.eachName(func(c call) error { return c.hold(askOn(ctx, tx), tx.session) })
+	if err != nil || c.due == nil {
+		return err
+	}
+	return c.claimRun(ctx, tx)
+}
+
 // claimRun inserts the run, so that another call for the same due time waits. Where the work could
 // commit early, it then moves the row aside. The lock on the due time stays, but no run would be stored.
 func (c call) claimRun(ctx context.Context, tx *transaction) error {
-	result, err := tx.ExecContext(ctx, c.sql.record, c.name, c.due.UnixNano())
-	if err != nil {
-		return err
-	}
-	inserted, err := result.RowsAffected()
+	inserted, err := affected(tx.ExecContext(ctx, c.sql.record, c.name, c.due.UnixNano()))
 	if err == nil && inserted == 0 {
 		return errRepeat
 	}
@@ -193,11 +220,7 @@ func (c call) restoreRun(ctx context.Context, tx *transaction) error {
 	if c.due == nil || c.sql.move == "" {
 		return nil
 	}
-	result, err := tx.ExecContext(ctx, c.sql.move, c.due.UnixNano(), c.name, c.aside)
-	if err != nil {
-		return err
-	}
-	moved, err := result.RowsAffected()
+	moved, err := affected(tx.ExecContext(ctx, c.sql.move, c.due.UnixNano(), c.name, c.aside))
 	if err == nil && moved == 0 { // the work has deleted it, in a clean-up of old runs
 		_, err = tx.ExecContext(ctx, c.sql.record, c.name, c.due.UnixNano())
 	}
@@ -226,4 +249,12 @@ func scanNumber(row interface{ Scan(...any) error }) (n int64, err error) {
 		return 0, nil
 	}
 	return n, err
+}
+
+// affected returns the number of rows of a result.
+func affected(result sql.Result, err error) (int64, error) {
+	if err != nil {
+		return 0, err
+	}
+	return result.RowsAffected()
 }

@@ -29,7 +29,7 @@ func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) er
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}
-	s, err := d.readSession(ctx, tx)
+	s, _, err := d.readSession(ctx, tx, noQuery)
 	if err != nil {
 		return c.explainCheck(ctx, err)
 	}
@@ -78,19 +78,20 @@ func (c call) validateCheck(missing bool) error {
 }
 
 func (c call) checkPostgres(ask asker) error {
-	stored, err := c.check(ask(c.sql.read, c.name))
+	stored, err := c.check(ask(c.sql.offer, c.name, c.token))
 	if err != nil {
 		return err
 	}
-	if !stored {
-		if fixed, err := ask(postgresFixedSnapshot); err != nil {
-			return err
-		} else if fixed == 1 {
-			return errOldSnapshot
-		}
-		if err := c.raise(ask, true); err != nil {
-			return err
-		}
+	if stored {
+		return c.verify(ask)
+	}
+	if fixed, err := ask(postgresFixedSnapshot); err != nil {
+		return err
+	} else if fixed == 1 {
+		return errOldSnapshot
+	}
+	if err := c.raise(ask, true); err != nil {
+		return err
 	}
 	return c.hold(ask, session{})
 }

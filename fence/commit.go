@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// lookBehindTimeout is how long Once may outlast its context, to look for an early commit.
+const lookBehindTimeout = 2 * time.Second
+
 // finish calls fn, and ends the transaction.
 func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 	defer tx.close()
@@ -19,6 +22,8 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 	switch {
 	case err != nil && ctx.Err() == nil && (isGuardGone(err) || failure == nil && isAborted(err)):
 		return c.endedEarly(ctx, tx, failure, err)
+	case err != nil && c.leftRunBehind(ctx, tx):
+		return partlyCommitted{withContext(ctx, c.describeEnd(failure, err))}
 	case failure != nil:
 		return c.explainTimeout(ctx, tx, failure)
 	case err != nil && ctx.Err() == nil && !isConflict(err): // drivers report a busy connection as a broken one
@@ -33,6 +38,14 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 }
 
 func (c call) endedEarly(ctx context.Context, tx *transaction, failure, unguard error) error {
+	err := c.describeEnd(failure, unguard)
+	if c.due != nil && c.mayHaveCommitted(ctx, tx, unguard) {
+		return partlyCommitted{err}
+	}
+	return err
+}
+
+func (c call) describeEnd(failure, unguard error) error {
 	if failure == nil {
 		failure = unguard
 	}
@@ -43,11 +56,7 @@ func (c call) endedEarly(ctx context.Context, tx *transaction, failure, unguard 
 	case c.dialect == MySQL:
 		cause = "the function ran DDL, committed, rolled back, or ignored a deadlock; part of its work may have committed"
 	}
-	err := fmt.Errorf("%w for %q (%s): %w", ErrTxEnded, c.name, cause, failure)
-	if c.due != nil && c.mayHaveCommitted(ctx, tx, unguard) {
-		return partlyCommitted{err}
-	}
-	return err
+	return fmt.Errorf("%w for %q (%s): %w", ErrTxEnded, c.name, cause, failure)
 }
 
 // mayHaveCommitted reports whether a retry of a run that has ended early could commit some of its work again.
@@ -58,6 +67,20 @@ func (c call) mayHaveCommitted(ctx context.Context, tx *transaction, unguard err
 	tx.close()
 	left, err := c.peek(ctx, c.sql.count, c.name, c.aside)
 	return left > 0 || err != nil
+}
+
+// leftRunBehind reports whether the row of claimRun proves an early commit. It is for a transaction that cannot
+// be asked any more, because ctx has ended, or because the driver has closed the connection. MySQL's
+// driver does that with rejectReadOnly, at the first write after the commit.
+func (c call) leftRunBehind(ctx context.Context, tx *transaction) bool {
+	if c.due == nil || c.sql.move == "" {
+		return false
+	}
+	tx.close()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookBehindTimeout)
+	defer cancel()
+	left, _ := c.peek(ctx, c.sql.count, c.name, c.aside) // an outage must not make a job give up
+	return left > 0
 }
 
 // partlyCommitted makes package schedule give up on the due time. Each retry would commit the same part again.

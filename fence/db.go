@@ -13,7 +13,7 @@ import (
 )
 
 // A DB runs fenced transactions on a SQL database. It stores the highest token of each lock in
-// a table of its own, and keeps none in memory. It is safe for concurrent use. Share one DB for
+// a table of its own, and checks it there each time. It is safe for concurrent use. Share one DB for
 // each pool, because it limits how many of its callers occupy a connection while they wait.
 //
 // DB is for exclusive locks. The holders of a read lock or a semaphore have different
@@ -28,6 +28,7 @@ type DB struct {
 
 	waiters   *waiters
 	variables *atomic.Pointer[[]string] // see variableNames
+	committed *recentTokens             // nil unless openWithOneScript needs it
 }
 
 // NewDB returns a DB that uses the connections of db. It does not contact the database.
@@ -37,6 +38,9 @@ func NewDB(db *sql.DB, dialect Dialect, opts ...Option) *DB {
 	d.waiters, d.variables = newWaiters(), new(atomic.Pointer[[]string])
 	for _, opt := range opts {
 		opt(&d.options)
+	}
+	if d.singleCommit && dialect == PostgreSQL {
+		d.committed = newRecentTokens()
 	}
 	if d.sql, d.invalid = d.statements(dialect); d.invalid == nil && db == nil {
 		d.invalid = errors.New("fence: the database is nil")
@@ -97,7 +101,8 @@ func (d *DB) And(names ...string) *DB {
 
 // Tx calls fn in a transaction, for the holder of the lock name. Once fn has begun, no transaction
 // with a lower token for that name commits, even if fn only reads or fails. If the database has
-// seen a higher token, Tx returns [ErrStale] without calling fn.
+// seen a higher token, Tx returns [ErrStale] without calling fn. [SingleCommit] weakens the
+// first guarantee, for a transaction that does not commit.
 //
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
 // or if fn returns an error, which Tx then returns. If the commit gets no answer, the error

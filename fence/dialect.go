@@ -36,7 +36,11 @@ type statements struct {
 	probe  string // fails in every other dialect
 	noRuns string // fails unless the table of runs can be read
 
-	read  string // (name) returns the token without locking it, and fails in every other dialect
+	read string // (name) returns the token without locking it, and fails in every other dialect
+	// offer stores a new token, unless it would have to wait for an earlier holder. In PostgreSQL, it takes
+	// (name, token), returns the stored token, and does the work of lock if that is the caller's.
+	// In MySQL, it takes (name, token, name), and affects a row if it has stored the token. SQLite has none.
+	offer string
 	queue string // (name) waits for others who store a token, but not for those who share one
 	try   string // (name) takes the lock of store; returns 0 or fails with isLocked if it would wait; optional
 	store string // (name, token) waits for those who share the token, and raises it
@@ -51,6 +55,8 @@ type statements struct {
 
 	guard   string // creates an object that ends with the transaction
 	unguard string // removes it, and fails with isGuardGone if it has ended
+
+	postgres *postgres // builds scripts; nil in the other dialects
 }
 
 const savepoint = "SAVEPOINT raftlock_fence"
@@ -65,54 +71,14 @@ func quoteTables(table, quote string) (tokens, runs string) {
 	return table + quote, table + runsSuffix + quote
 }
 
-// postgresStatements shares a token with an advisory lock. FOR SHARE would write a multixact
-// for each transaction. Earlier releases take that row lock in addition to the same advisory locks.
-//
-// Each statement that CheckPgx uses returns a row, because pgx has its own error for none.
-func postgresStatements(table string, idle time.Duration) statements {
-	tokens, runs := quoteTables(table, `"`)
-	oid := `'` + tokens + `'::regclass::oid::bigint`
-	tokenKey, queueKey := `hashtextextended($1::text, `+oid+`)`, `hashtextextended($1::text, -`+oid+`)`
-	turn := func(lock string) string { return `WITH turn AS (SELECT ` + postgresLimits(idle) + lock + ` AS locked)` }
-	return statements{
-		schema: []string{
-			`CREATE TABLE IF NOT EXISTS ` + tokens + ` (name TEXT COLLATE "C" PRIMARY KEY, token BIGINT NOT NULL)`,
-			`CREATE TABLE IF NOT EXISTS ` + runs + ` (name TEXT COLLATE "C", due BIGINT, PRIMARY KEY (name, due))`,
-		},
-		probe:  `SELECT pg_backend_pid()`,
-		noRuns: `SELECT due FROM ` + runs + ` WHERE name = ''`,
-		read:   `SELECT COALESCE((SELECT token FROM ` + tokens + ` WHERE name = $1), 0) WHERE pg_backend_pid() IS NOT NULL`,
-		queue:  turn(`pg_advisory_xact_lock(`+queueKey+`)`) + ` SELECT 1 FROM turn`,
-		try:    turn(`pg_try_advisory_xact_lock(`+queueKey+`) AND pg_try_advisory_xact_lock(`+tokenKey+`)`) + ` SELECT locked::int FROM turn`,
-		store: `INSERT INTO ` + tokens + ` AS f (name, token) SELECT $1::text, $2::bigint FROM pg_advisory_xact_lock(` + tokenKey + `)` +
-			` ON CONFLICT (name) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token`,
-		lock: turn(`pg_advisory_xact_lock_shared(`+tokenKey+`)`) + ` SELECT 1 FROM turn`,
-		// Above READ COMMITTED, the snapshot is older than the lock. If the row has changed since, the INSERT fails with 40001.
-		share: `WITH missing AS (INSERT INTO ` + tokens + ` (name, token) VALUES ($1, 0) ON CONFLICT DO NOTHING RETURNING token)` +
-			` SELECT COALESCE((SELECT token FROM missing), (SELECT token FROM ` + tokens + ` WHERE name = $1), 0)`,
-		record: `INSERT INTO ` + runs + ` (name, due) VALUES ($1, $2) ON CONFLICT DO NOTHING`,
-		// A commit runs the query of an open WITH HOLD cursor. This one fails, so an early commit rolls back.
-		guard:   `DECLARE raftlock_fence NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('fence: the function must not commit')`,
-		unguard: `CLOSE raftlock_fence`,
-	}
-}
-
-const postgresFixedSnapshot = `SELECT (current_setting('transaction_isolation') IN ('repeatable read', 'serializable'))::int`
-
-// postgresLimits returns the start of a select list that lowers two timeouts for the transaction.
-// The second ends a client that has stopped reading a result. It exists since version 12.
-func postgresLimits(idle time.Duration) string {
-	if idle == 0 {
-		return ""
-	}
-	return fmt.Sprintf(`set_config(%[2]s, LEAST(NULLIF(extract(epoch FROM current_setting(%[2]s)::interval) * 1000, 0), %[1]d)::bigint::text, true),`+
-		` CASE WHEN current_setting(%[3]s, true) IS NOT NULL THEN set_config(%[3]s, LEAST(NULLIF(current_setting(%[3]s)::bigint, 0), %[1]d)::text, true) END, `,
-		roundUp(idle, time.Millisecond), `'idle_in_transaction_session_timeout'`, `'tcp_user_timeout'`)
-}
-
 // mysqlStatements queues on a row with an impossible due time, because MySQL's advisory locks outlive a transaction.
 func mysqlStatements(table string) statements {
 	tokens, runs := quoteTables(table, "`")
+	try := `SELECT count(*) + 1 FROM ` + tokens + ` WHERE name = ? FOR UPDATE /*!80001 NOWAIT */ /*M!100300 NOWAIT */`
+	const (
+		hasNoWait = `0 /*!80001 + 1 */ /*M!100300 + 1 */`
+		orRaise   = ` ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))`
+	)
 	return statements{
 		schema: []string{
 			`CREATE TABLE IF NOT EXISTS ` + tokens + ` (name VARBINARY(256) PRIMARY KEY, token BIGINT NOT NULL) ENGINE = InnoDB`,
@@ -122,8 +88,9 @@ func mysqlStatements(table string) statements {
 		noRuns: `SELECT due FROM ` + runs + ` WHERE name = ''`,
 		read:   `SELECT token FROM ` + tokens + ` WHERE name = ? AND connection_id() IS NOT NULL`,
 		queue:  `INSERT INTO ` + runs + ` (name, due) VALUES (?, -1) ON DUPLICATE KEY UPDATE due = due`,
-		store:  `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?) ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))`,
-		try:    `SELECT count(*) + 1 FROM ` + tokens + ` WHERE name = ? FOR UPDATE /*!80001 NOWAIT */ /*M!100300 NOWAIT */`,
+		store:  `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?)` + orRaise,
+		try:    try,
+		offer:  `INSERT INTO ` + tokens + ` (name, token) SELECT ?, ? FROM (` + try + `) AS locked WHERE ` + hasNoWait + orRaise,
 		// Galera replicates no locks, and no update that changes nothing. Negating the token twice
 		// makes the transaction conflict with a new token on any node.
 		rewrite: `INSERT INTO ` + tokens + ` (name, token) VALUES (?, 0), (?, 0) ON DUPLICATE KEY UPDATE token = -token`,

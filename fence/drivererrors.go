@@ -43,7 +43,11 @@ func isMissingTable(err error) bool {
 // hasState reads the errors of PostgreSQL's drivers. state is a SQLSTATE or its class.
 func hasState(err error, state string) bool {
 	var coded interface{ SQLState() string }
-	return errors.As(err, &coded) && strings.HasPrefix(coded.SQLState(), state)
+	if errors.As(err, &coded) {
+		return strings.HasPrefix(coded.SQLState(), state)
+	}
+	var fields interface{ Field(code byte) string } // bun's pgdriver
+	return errors.As(err, &fields) && strings.HasPrefix(fields.Field('C'), state)
 }
 
 // hasText reads the errors of the other drivers, which have no method in common.

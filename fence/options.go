@@ -23,6 +23,8 @@ type options struct {
 	table     string
 	isolation sql.IsolationLevel
 	idle      time.Duration
+
+	singleCommit bool
 }
 
 // WithTable names the table of tokens, as "table" or "schema.table". The default is "raftlock_fences".
@@ -40,6 +42,17 @@ func WithIsolation(level sql.IsolationLevel) Option { return func(o *options) { 
 // MySQL rounds d up to whole seconds. SQLite has no such timeout.
 func WithIdleTimeout(d time.Duration) Option { return func(o *options) { o.idle = d } }
 
+// SingleCommit makes [DB.Tx] and its variants store a new token in the work's own transaction, which saves
+// a commit. Use it if each grant of a lock has one transaction, as with a lock per request.
+//
+// The guarantee is then that of [DB.Check]: no transaction with a lower token commits while yours is open,
+// nor after it has committed. A rollback forgets the token, so the previous holder can commit again. Until
+// the token has been committed, other transactions with the same token wait.
+//
+// A token still gets a commit of its own if an earlier holder's transaction is open, in PostgreSQL above
+// READ COMMITTED, in Galera, and in MySQL if it is the first for its name.
+func SingleCommit() Option { return func(o *options) { o.singleCommit = true } }
+
 // statements validates the options, and returns their SQL.
 func (o options) statements(dialect Dialect) (statements, error) {
 	if !tableName.MatchString(o.table) {
@@ -50,7 +63,7 @@ func (o options) statements(dialect Dialect) (statements, error) {
 	}
 	switch dialect {
 	case PostgreSQL:
-		return postgresStatements(o.table, o.idle), nil
+		return newPostgres(o.table, o.idle).statements(), nil
 	case MySQL:
 		return mysqlStatements(o.table), nil
 	case SQLite:

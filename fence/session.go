@@ -30,27 +30,32 @@ const (
 		` 'wait_timeout', 'net_read_timeout', 'net_write_timeout', '` + lockWait + `', 'wsrep_on')`
 )
 
-func (d *DB) readSession(ctx context.Context, r runner) (session, error) {
+// noQuery is the query for readSession that reads nothing.
+const noQuery = "SELECT 0"
+
+// readSession also returns the number in the result of a query, which it sends in the same statement.
+func (d *DB) readSession(ctx context.Context, r runner, query string, args ...any) (s session, result int64, _ error) {
 	if d.dialect != MySQL {
-		return session{}, nil
+		return session{}, 0, nil
 	}
 	names, err := d.variableNames(ctx, r)
 	if err != nil {
-		return session{}, err
+		return session{}, 0, err
 	}
 	values := make([]any, len(names))
 	for i := range values {
 		values[i] = new(int64)
 	}
-	if err := r.QueryRowContext(ctx, "SELECT @@SESSION."+strings.Join(names, ", @@SESSION.")).Scan(values...); err != nil {
+	both := "SELECT @@SESSION." + strings.Join(names, ", @@SESSION.") + ", COALESCE((" + query + "), 0)"
+	if err := r.QueryRowContext(ctx, both, args...).Scan(append(values, &result)...); err != nil {
 		d.variables.Store(nil) // the server may have been replaced by another version
-		return session{}, err
+		return session{}, 0, err
 	}
 	initial := variables{}
 	for i, name := range names {
 		initial[name] = *values[i].(*int64)
 	}
-	return session{initial, maps.Clone(initial)}, nil
+	return session{initial, maps.Clone(initial)}, result, nil
 }
 
 // variableNames returns the variables that this server has. It caches them, because SHOW is slow.

@@ -18,44 +18,53 @@ type transaction struct {
 	abort   context.CancelFunc // ends ctx
 }
 
-// connect returns a connection in autocommit mode. Unless there is an error, the caller must close it.
-func (d *DB) connect(ctx context.Context) (*transaction, error) {
+// connect returns a connection in autocommit mode, and the result of a query that takes no lock.
+// Unless there is an error, the caller must close it.
+func (d *DB) connect(ctx context.Context, query string, args ...any) (_ *transaction, result int64, _ error) {
 	conn, err := d.pool.Conn(ctx)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	ctx, abort := context.WithCancel(ctx)
 	t := &transaction{conn: conn, begun: time.Now(), ctx: ctx, abort: abort}
-	t.session, err = d.readSession(ctx, conn)
+	t.session, result, err = d.readSession(ctx, conn, query, args...)
+	answered := t.session.initial["autocommit"] == 1 // otherwise, the result may come from an old snapshot
 	if err == nil {
 		err = t.session.set(ctx, conn, variables{"autocommit": 1})
 	}
+	if err == nil && !answered && query != noQuery {
+		result, err = askOn(ctx, conn)(query, args...)
+	}
 	if err != nil {
 		t.close()
-		return nil, err
+		return nil, 0, err
 	}
-	return t, nil
+	return t, result, nil
 }
 
-// peek runs a query that takes no lock, and leaves no transaction open.
+// peek runs a query, and leaves no transaction open.
 func (d *DB) peek(ctx context.Context, query string, args ...any) (int64, error) {
 	if d.dialect != MySQL { // after dead connections, the pool opens a new one instead of trying all of them
 		return askOn(ctx, d.pool)(query, args...)
 	}
-	t, err := d.connect(ctx)
-	if err != nil {
-		return 0, err
+	t, result, err := d.connect(ctx, query, args...)
+	if err == nil {
+		t.close()
 	}
-	defer t.close()
-	return askOn(ctx, t.conn)(query, args...)
+	return result, err
 }
 
 // begin starts a transaction, and calls first in it. Unless there is an error, the caller must close it.
-func (d *DB) begin(ctx context.Context, level sql.IsolationLevel, first func(*transaction) error) (ready *transaction, _ error) {
-	t, err := d.connect(ctx)
+func (d *DB) begin(ctx context.Context, level sql.IsolationLevel, first func(*transaction) error) (*transaction, error) {
+	t, _, err := d.connect(ctx, noQuery)
 	if err != nil {
 		return nil, err
 	}
+	return d.beginOn(ctx, t, level, first)
+}
+
+// beginOn is begin for the result of connect, which it closes after an error.
+func (d *DB) beginOn(ctx context.Context, t *transaction, level sql.IsolationLevel, first func(*transaction) error) (ready *transaction, err error) {
 	defer func() {
 		if ready == nil {
 			t.close()

@@ -106,6 +106,41 @@ func checkDDLInMySQL(t *testing.T, s *shop) {
 	s.wantRows("orders WHERE n = 2", 1)
 }
 
+// isPermanent reports whether package schedule would give up.
+func isPermanent(err error) bool {
+	var permanent interface{ RaftlockPermanent() }
+	return errors.As(err, &permanent)
+}
+
+// checkRejectReadOnly has the driver close the connection at the first write after an early commit.
+func checkRejectReadOnly(t *testing.T, s *shop) {
+	s.needs(fence.MySQL)
+	_, err := s.newDB(s.mysqlPool("rejectReadOnly=true")).Once(s.ctx, "a", 1, monday, func(tx *sql.Tx) error {
+		return errors.Join(order(1)(tx), execute("TRUNCATE orders")(tx))
+	})
+	if wantErr(t, err, fence.ErrTxEnded); !isPermanent(err) {
+		t.Errorf("a retry would commit the order again: %v", err)
+	}
+	s.wantRows("orders", 1)
+}
+
+func checkContextEndsAfterEarlyCommit(t *testing.T, s *shop) {
+	if s.dialect == fence.PostgreSQL {
+		t.Skip("an early commit fails")
+	}
+	for statement, committed := range map[string]bool{"COMMIT": true, "SELECT 1": false} {
+		ctx, cancel := context.WithCancel(s.ctx)
+		_, err := s.Once(ctx, "a", 1, monday, func(tx *sql.Tx) error {
+			defer cancel()
+			return errors.Join(order(1)(tx), execute(statement)(tx))
+		})
+		if wantErr(t, err, context.Canceled); errors.Is(err, fence.ErrTxEnded) != committed || isPermanent(err) != committed {
+			t.Errorf("after %s: %v", statement, err)
+		}
+	}
+	s.wantRows("orders", 1)
+}
+
 // checkDeadlockInMySQL pays three accounts, and is the victim of a deadlock at the second.
 func checkDeadlockInMySQL(t *testing.T, s *shop) {
 	s.needs(fence.MySQL)
@@ -185,7 +220,7 @@ func checkUnknownOutcome(t *testing.T, s *shop) {
 	network := &faulty{inner: s.pool.Driver(), source: s.source}
 	pool := sql.OpenDB(network)
 	defer pool.Close()
-	db := fence.NewDB(pool, s.dialect)
+	db := s.newDB(pool)
 
 	network.lose.Store(true)
 	err := db.Tx(s.ctx, "a", 1, order(1))

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
@@ -35,7 +37,14 @@ var checks = []struct {
 	{"check", checkCheck, true},
 	{"check waits", checkCheckWaits, true},
 	{"no multixacts", checkNoMultixacts, true},
+	{"round trips", checkRoundTrips, true},
+	{"who stores the token", checkWhoStoresTheToken, true},
+	{"remembered token", checkRememberedToken, true},
+	{"serializable by default", checkSerializableByDefault, false},
+	{"other encodings", checkNamesInOtherEncodings, false},
 	{"rollout", checkRollout, false},
+	{"rejectReadOnly", checkRejectReadOnly, false},
+	{"deadline after a commit", checkContextEndsAfterEarlyCommit, false},
 	{"ended early", checkEndedEarly, false},
 	{"ignored failure", checkIgnoredFailure, false},
 	{"DDL in MySQL", checkDDLInMySQL, false},
@@ -77,6 +86,16 @@ func TestDB(t *testing.T) {
 		t.Run("pq, serializable by default", func(t *testing.T) {
 			runChecks(t, database{dialect: fence.PostgreSQL, driver: "postgres", source: source + " default_transaction_isolation=serializable"})
 		})
+		t.Run("bun", func(t *testing.T) {
+			database{dialect: fence.PostgreSQL, driver: "pg", source: bunURL(t, source)}.inBothModes(t, func(t *testing.T, d database) {
+				for name, check := range map[string]func(*testing.T, *shop){
+					"outcomes": checkEveryOutcomeFences, "once": checkOnce, "ended early": checkEndedEarly, "ignored failure": checkIgnoredFailure,
+					"refused commit": checkRefusedCommit, "check": checkCheck, "check waits": checkCheckWaits, "names": checkNames, "create table": checkCreateTable,
+				} {
+					t.Run(name, func(t *testing.T) { check(t, d.open(t)) })
+				}
+			})
+		})
 	})
 	t.Run("MariaDB", func(t *testing.T) {
 		t.Parallel()
@@ -96,14 +115,30 @@ func TestDB(t *testing.T) {
 	})
 }
 
+// bunURL converts the source of a server with a Unix socket.
+func bunURL(t *testing.T, source string) string {
+	config, err := pgx.ParseConfig(source)
+	must(t, err)
+	return fmt.Sprintf("unix://postgres@postgres%s/.s.PGSQL.%d?sslmode=disable&read_timeout=120&write_timeout=120", config.Host, config.Port)
+}
+
 func runChecks(t *testing.T, d database, levels ...sql.IsolationLevel) {
-	for _, d.level = range append(levels, sql.LevelDefault) {
-		for _, check := range checks {
-			if check.eachLevel || d.level == sql.LevelDefault {
-				t.Run(check.name+"/"+d.level.String(), func(t *testing.T) { check.run(t, d.open(t)) })
+	d.inBothModes(t, func(t *testing.T, d database) {
+		levels := levels
+		if d.single && d.dialect == fence.MySQL { // its checks take long
+			if levels == nil {
+				testsize.LongOnly(t)
+			}
+			levels = testsize.Pick([]sql.IsolationLevel{sql.LevelReadCommitted}, levels)
+		}
+		for _, d.level = range append(levels, sql.LevelDefault) {
+			for _, check := range checks {
+				if check.eachLevel || d.level == sql.LevelDefault {
+					t.Run(check.name+"/"+d.level.String(), func(t *testing.T) { check.run(t, d.open(t)) })
+				}
 			}
 		}
-	}
+	})
 }
 
 // recovered returns the error with which fn returns or panics.
@@ -136,6 +171,9 @@ func checkEveryOutcomeFences(t *testing.T, s *shop) {
 		wantErr(t, recovered(func() error {
 			return s.Tx(ctx, "a", token, func(tx *sql.Tx) error { calls++; return outcome.fn(tx) })
 		}), outcome.want)
+		if s.single && outcome.want != nil && calls == 1 {
+			continue // the rollback may have forgotten the token
+		}
 		err := s.Tx(s.ctx, "a", token-1, s.never)
 		stale, ok := errors.AsType[*fence.StaleError](err)
 		if calls != 1 || !ok || *stale != (fence.StaleError{Resource: "a", Token: token - 1, Greatest: token}) {
@@ -154,6 +192,9 @@ func checkInterleavedHolders(t *testing.T, s *shop) {
 	random := testsize.Rand(t)
 	for i := range int64(testsize.Pick(16, 500)) {
 		token, steps, outcome := realToken+i, random.IntN(4), []error{nil, errWork}[random.IntN(2)]
+		if s.single {
+			outcome = nil // a read counts only if it commits
+		}
 		pause := time.Duration(random.Int64N(int64(60 * time.Millisecond)))
 		lease, expire := context.WithCancel(s.ctx)
 		step := func() { // at one of these, the holder freezes and the next one starts
@@ -194,7 +235,7 @@ func checkChangeBeforeBegin(t *testing.T, s *shop) {
 	network := &faulty{inner: s.pool.Driver(), source: s.source}
 	pool := sql.OpenDB(network)
 	defer pool.Close()
-	slow := fence.NewDB(pool, s.dialect, fence.WithIsolation(s.level))
+	slow := s.newDB(pool, fence.WithIsolation(s.level))
 	for _, token := range []int64{1, 2} { // a new token, and then the stored one
 		network.beforeBegin = func() { must(t, s.Tx(s.ctx, "a", token+1, nothing)) }
 		wantErr(t, slow.Tx(s.ctx, "a", token, s.never), fence.ErrStale)
@@ -230,6 +271,7 @@ func checkSuccessorWaits(t *testing.T, s *shop) {
 	s.needsServer()
 	waiters := s.lockWaits()
 	s.await("SELECT 1 - (" + waiters + ")") // MySQL's count is cached
+	must(t, s.Tx(s.ctx, "b", 1, nothing))
 	thaw := s.freeze(s.DB, "b", 1)
 	next, late, seen := make(chan error, 1), make(chan error, 1), 0
 	go func() {
@@ -256,6 +298,9 @@ func checkParallel(t *testing.T, s *shop) {
 	s.needsServer()
 	const rounds = 6
 	for round := range int64(rounds) {
+		if s.single && round%2 == 0 { // a token is shared only after its commit
+			must(t, s.Tx(s.ctx, "one", round+1, nothing))
+		}
 		var inside atomic.Int64
 		all := make(chan struct{})
 		meet := func(tx *sql.Tx) error {
@@ -341,7 +386,7 @@ func checkSession(t *testing.T, s *shop) {
 		get = "SELECT setting::int / 1000 FROM pg_settings WHERE name = 'idle_in_transaction_session_timeout'"
 		set = "SET idle_in_transaction_session_timeout = '%ds'"
 	}
-	standard, initial := fence.NewDB(s.pool, s.dialect), s.number(get)
+	standard, initial := s.newDB(s.pool), s.number(get)
 	for i, c := range []struct {
 		db              *fence.DB
 		outside, inside int64
@@ -385,6 +430,7 @@ func checkRaw(t *testing.T, s *shop) {
 		return err
 	}
 	fail := func(conn any) error { return errors.Join(insert(conn), driver.ErrBadConn) }
+	must(t, s.RawTx(s.ctx, "a", 2, func(any) error { return nil }))
 	wantErr(t, s.RawTx(s.ctx, "a", 2, fail), driver.ErrBadConn)
 	wantErr(t, recovered(func() error { return s.RawTx(s.ctx, "a", 2, func(conn any) error { panic(fail(conn)) }) }), driver.ErrBadConn)
 	wantErr(t, s.RawTx(s.ctx, "a", 1, insert), fence.ErrStale)
@@ -403,7 +449,7 @@ func checkRawAfterRollback(t *testing.T, s *shop) {
 	defer cancel()
 	pool := sql.OpenDB(&faulty{inner: s.pool.Driver(), source: s.source, afterGuard: cancel})
 	defer pool.Close()
-	_, err := fence.NewDB(pool, s.dialect).RawOnce(ctx, "a", 1, monday, func(any) error { return s.never(nil) })
+	_, err := s.newDB(pool).RawOnce(ctx, "a", 1, monday, func(any) error { return s.never(nil) })
 	wantErr(t, err, context.Canceled)
 	s.wantOnce("a", 1, monday, true)
 }
@@ -459,7 +505,7 @@ func checkNoRightToCreate(t *testing.T, s *shop) {
 	}
 	s.exec("DROP USER IF EXISTS "+user, "CREATE USER "+user,
 		"GRANT SELECT, INSERT, UPDATE ON raftlock_fences TO "+user, "GRANT SELECT, INSERT, UPDATE ON raftlock_fences_runs TO "+user)
-	service := fence.NewDB(connect(t, s.driver, source), s.dialect)
+	service := s.newDB(connect(t, s.driver, source))
 	must(t, service.CreateTable(s.ctx))
 	if ran, err := service.Once(s.ctx, "a", 1, monday, nothing); !ran || err != nil {
 		t.Errorf("Once = %v, %v", ran, err)
@@ -479,6 +525,7 @@ func checkNoMultixacts(t *testing.T, s *shop) {
 		s.exec("CHECKPOINT")
 		return s.number("SELECT next_multixact_id::text::bigint FROM pg_control_checkpoint()")
 	}
+	must(t, s.Tx(s.ctx, "a", 1, nothing))
 	before := next()
 	for range workers {
 		defer s.freeze(s.DB, "a", 1)()

@@ -3,6 +3,7 @@ module github.com/raftlock/raftlock/fence/sqlrow
 go 1.26.0
 
 require (
+	entgo.io/ent v0.14.6
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/jmoiron/sqlx v1.4.0

@@ -3,6 +3,7 @@ package sqlrow_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -13,6 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"entgo.io/ent/dialect"
+	entsql "entgo.io/ent/dialect/sql"
+	"entgo.io/ent/dialect/sql/sqlgraph"
+	"entgo.io/ent/schema/field"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -79,6 +84,7 @@ func TestProgramsOfTheStoresGuide(t *testing.T) {
 
 	for name, library := range map[string]func(s *shop, token int64) error{
 		"sqlc": withSqlc, "GORM": withGORM, "pgx": withPgx, "sqlx": withSqlx, "GORM's own": withGORMTransaction, "pgx.Tx": withPgxTx,
+		"ent": withEnt,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := d.open(t)
@@ -119,6 +125,24 @@ func withGORM(s *shop, token int64) error {
 		session := orm.WithContext(ctx)
 		session.Statement.ConnPool = tx
 		return session.Create(&Order{N: 17}).Error
+	})
+}
+
+// entTx is a driver that is already in a transaction.
+type entTx struct{ dialect.Driver }
+
+func (d entTx) Tx(context.Context) (dialect.Tx, error) { return dialect.NopTx(d), nil }
+
+// withEnt updates a node as ent's generated code does, which begins a transaction for that.
+func withEnt(s *shop, token int64) error {
+	ctx, fenced := s.ctx, s.DB
+	return fenced.Tx(ctx, "orders", token, func(tx *sql.Tx) error {
+		driver := entTx{entsql.NewDriver(dialect.Postgres, entsql.Conn{ExecQuerier: tx})}
+		id := sqlgraph.NewFieldSpec("n", field.TypeInt64)
+		id.Value = 16
+		update := sqlgraph.NewUpdateSpec("orders", nil, id)
+		update.SetField("n", field.TypeInt64, 17)
+		return errors.Join(order(16)(tx), sqlgraph.UpdateNode(ctx, driver, update))
 	})
 }
 

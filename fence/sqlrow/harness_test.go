@@ -14,6 +14,7 @@ import (
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 	_ "github.com/lib/pq"
+	_ "github.com/uptrace/bun/driver/pgdriver"
 	"go.uber.org/goleak"
 	_ "modernc.org/sqlite"
 
@@ -72,6 +73,21 @@ type database struct {
 	dialect        fence.Dialect
 	driver, source string
 	level          sql.IsolationLevel
+	single         bool // with SingleCommit
+}
+
+// inBothModes runs test with and without SingleCommit.
+func (d database) inBothModes(t *testing.T, test func(*testing.T, database)) {
+	t.Run("default", func(t *testing.T) { test(t, d) })
+	d.single = true
+	t.Run("SingleCommit", func(t *testing.T) { test(t, d) })
+}
+
+func (d database) newDB(pool *sql.DB, opts ...fence.Option) *fence.DB {
+	if d.single {
+		opts = append(opts, fence.SingleCommit())
+	}
+	return fence.NewDB(pool, d.dialect, opts...)
 }
 
 // shop is a database with empty fence tables, and the empty table "orders".
@@ -96,7 +112,7 @@ func (d database) open(t testing.TB) *shop {
 
 // with returns another DB for the same pool. By default, no timeout hides a transaction that is stuck.
 func (s *shop) with(opts ...fence.Option) *fence.DB {
-	return fence.NewDB(s.pool, s.dialect, append([]fence.Option{fence.WithIsolation(s.level), fence.WithIdleTimeout(time.Hour)}, opts...)...)
+	return s.newDB(s.pool, append([]fence.Option{fence.WithIsolation(s.level), fence.WithIdleTimeout(time.Hour)}, opts...)...)
 }
 
 func (s *shop) dropFences() {

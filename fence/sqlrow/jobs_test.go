@@ -21,7 +21,7 @@ func checkJob(t *testing.T, s *shop) {
 		network := &faulty{inner: s.pool.Driver(), source: s.source}
 		pool := sql.OpenDB(network)
 		defer pool.Close()
-		fenced, locks, midnight := fence.NewDB(pool, s.dialect), testcluster.New(t, 1).Client(), time.Now().Truncate(time.Hour)
+		fenced, locks, midnight := s.newDB(pool), testcluster.New(t, 1).Client(), time.Now().Truncate(time.Hour)
 		job := func(ctx context.Context, due time.Time, token int64) error {
 			ran, err := fenced.Once(ctx, "report", token, due, func(tx *sql.Tx) error {
 				if len(attempts) == 0 {
@@ -71,7 +71,7 @@ func checkJob(t *testing.T, s *shop) {
 func checkJobThatEndsEarly(t *testing.T, s *shop) {
 	attempts := func(name string, statements ...string) (n int) {
 		synctest.Test(t, func(t *testing.T) {
-			fenced, locks := fence.NewDB(connect(t, s.driver, s.source), s.dialect), testcluster.New(t, 1).Client()
+			fenced, locks := s.newDB(connect(t, s.driver, s.source)), testcluster.New(t, 1).Client()
 			ctx, cancel := context.WithTimeout(t.Context(), 90*time.Minute)
 			defer cancel()
 			wantErr(t, schedule.Run(ctx, locks, name, "@hourly", func(ctx context.Context, due time.Time, token int64) error {

@@ -1,16 +1,39 @@
 package sqlrow_test
 
 import (
+	"context"
+	"database/sql"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/fence"
-	released "github.com/raftlock/raftlock/fence/sqlrow/testdata/fence-30c7e726"
+	first "github.com/raftlock/raftlock/fence/sqlrow/testdata/fence-30c7e726"
+	second "github.com/raftlock/raftlock/fence/sqlrow/testdata/fence-d219bbd2"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-// checkRollout has the released DB and today's take over from each other.
+// releasedDB is what the DB of each release has.
+type releasedDB interface {
+	CreateTable(context.Context) error
+	Tx(ctx context.Context, name string, token int64, fn func(*sql.Tx) error) error
+	Once(ctx context.Context, name string, token int64, due time.Time, fn func(*sql.Tx) error) (bool, error)
+}
+
+// checkRollout has each released DB and today's take over from each other.
 func checkRollout(t *testing.T, s *shop) {
-	old := released.NewDB(s.pool, released.Dialect(s.dialect), released.WithIsolation(s.level), released.WithIdleTimeout(time.Hour))
+	if s.dialect != fence.MySQL || !s.single || testsize.Long() { // it takes seconds there
+		checkRolloutFrom(t, s, first.NewDB(s.pool, first.Dialect(s.dialect), first.WithIsolation(s.level), first.WithIdleTimeout(time.Hour)), first.ErrStale)
+		s = s.open(t)
+	}
+	old := second.NewDB(s.pool, second.Dialect(s.dialect), second.WithIsolation(s.level), second.WithIdleTimeout(time.Hour))
+	checkRolloutFrom(t, s, old, second.ErrStale)
+	if s.dialect != fence.SQLite && !s.hasFixedSnapshot() {
+		s.wantHandover(checked(s.pool, old, s.level), s.Tx, "c", 10)
+		s.wantHandover(s.Tx, checked(s.pool, old, s.level), "c", 12)
+	}
+}
+
+func checkRolloutFrom(t *testing.T, s *shop, old releasedDB, errStale error) {
 	must(t, old.CreateTable(s.ctx))
 	wantOldOnce := func(token int64, due time.Time, want bool) {
 		t.Helper()
@@ -20,7 +43,7 @@ func checkRollout(t *testing.T, s *shop) {
 	}
 	wantOldOnce(1, monday, true)
 	s.wantOnce("job", 2, monday, false)
-	wantErr(t, old.Tx(s.ctx, "job", 1, s.never), released.ErrStale)
+	wantErr(t, old.Tx(s.ctx, "job", 1, s.never), errStale)
 	s.wantOnce("job", 2, monday.Add(1), true)
 	wantOldOnce(3, monday.Add(1), false)
 	wantErr(t, s.Tx(s.ctx, "job", 2, s.never), fence.ErrStale)
@@ -38,7 +61,7 @@ func checkRollout(t *testing.T, s *shop) {
 	// With a pool of one, the successor polls instead of waiting in the database.
 	pool := connect(t, s.driver, s.source)
 	pool.SetMaxOpenConns(1)
-	thaw, successor := s.freezeIn(old.Tx, "b", 8), fence.NewDB(pool, s.dialect)
+	thaw, successor := s.freezeIn(old.Tx, "b", 8), s.newDB(pool)
 	s.wantBlocked(successor.Tx, "b", 9)
 	must(t, thaw())
 	must(t, successor.Tx(s.ctx, "b", 9, nothing))

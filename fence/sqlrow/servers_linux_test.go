@@ -92,7 +92,7 @@ func startPostgreSQL(t testing.TB) string { return startPostgreSQLAt(t, "", "543
 func startPostgreSQLAt(t testing.TB, host, port string) string {
 	const bin = "/usr/lib/postgresql/*/bin/"
 	s := newServer(t)
-	s.run(bin+"initdb", "--no-sync", "--no-locale", "-A", "trust", "-U", "postgres", "data")
+	s.run(bin+"initdb", "--no-sync", "--no-locale", "-E", "UTF8", "-A", "trust", "-U", "postgres", "data")
 	source := "user=postgres dbname=postgres sslmode=disable port=" + port + " host=" + cmp.Or(host, s.dir)
 	_, fsync := t.(*testing.B)
 	s.start(s.command(bin+"postgres", "-D", "data", fmt.Sprint("--fsync=", fsync), "-h", host, "-p", port, "-k", s.dir), syscall.SIGINT, connect(t, "postgres", source).Ping)

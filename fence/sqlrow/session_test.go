@@ -22,7 +22,7 @@ func (s *shop) mysqlPool(parameter string) *sql.DB {
 func checkAutocommitOff(t *testing.T, s *shop) {
 	s.needs(fence.MySQL)
 	pool := s.mysqlPool("autocommit=0")
-	db := fence.NewDB(pool, s.dialect, fence.WithIsolation(sql.LevelRepeatableRead))
+	db := s.newDB(pool, fence.WithIsolation(sql.LevelRepeatableRead))
 	wantNoTransaction := func() {
 		t.Helper()
 		var autocommit bool
@@ -52,7 +52,7 @@ func checkMySQLSession(t *testing.T, s *shop) {
 		must(t, pool.QueryRow("SELECT concat_ws(' ', connection_id(), @@autocommit, @@wait_timeout, @@net_read_timeout, @@net_write_timeout, @@innodb_lock_wait_timeout)").Scan(&text))
 		return text
 	}
-	db, before := fence.NewDB(pool, s.dialect), state()
+	db, before := s.newDB(pool), state()
 	for i, fn := range []func(*sql.Tx) error{order(1), orderAndFail, execute("COMMIT"), (*sql.Tx).Rollback} {
 		_ = db.Tx(s.ctx, "a", int64(i+1), fn) // other tests check the errors
 		if after := state(); after != before {
@@ -81,5 +81,5 @@ func checkDeadConnections(t *testing.T, s *shop) {
 	const sessions = " FROM pg_stat_activity WHERE application_name = 'dead'"
 	s.exec("SELECT pg_terminate_backend(pid)" + sessions)
 	s.await("SELECT 1 - count(*)" + sessions)
-	must(t, fence.NewDB(pool, s.dialect).Tx(s.ctx, "a", 1, nothing))
+	must(t, s.newDB(pool).Tx(s.ctx, "a", 1, nothing))
 }

@@ -58,13 +58,14 @@ func TestPgBouncer(t *testing.T) {
 	t.Parallel()
 	source := startPgBouncer(t, startPostgreSQL(t))
 	for driver, setting := range map[string]string{"pgx": " default_query_exec_mode=exec", "postgres": " binary_parameters=yes"} {
-		d := database{dialect: fence.PostgreSQL, driver: driver, source: source + setting}
-		for name, check := range map[string]func(*testing.T, *shop){
-			"outcomes": checkEveryOutcomeFences, "parallel": checkParallel, "once": checkOnceInParallel,
-			"ended early": checkEndedEarly, "check": checkCheckWaits,
-		} {
-			t.Run(driver+"/"+name, func(t *testing.T) { check(t, d.open(t)) })
-		}
+		database{dialect: fence.PostgreSQL, driver: driver, source: source + setting}.inBothModes(t, func(t *testing.T, d database) {
+			for name, check := range map[string]func(*testing.T, *shop){
+				"outcomes": checkEveryOutcomeFences, "parallel": checkParallel, "once": checkOnceInParallel,
+				"ended early": checkEndedEarly, "check": checkCheckWaits, "names": checkNames, "rollout": checkRollout,
+			} {
+				t.Run(driver+"/"+name, func(t *testing.T) { check(t, d.open(t)) })
+			}
+		})
 	}
 }
 
@@ -85,11 +86,15 @@ func startGalera(t *testing.T) (one, two database) {
 
 func TestGalera(t *testing.T) {
 	one, two := startGalera(t)
+	one.inBothModes(t, func(t *testing.T, one database) { checkGalera(t, one, two) })
+}
+
+func checkGalera(t *testing.T, one, two database) {
 	for name, check := range map[string]func(*testing.T, *shop){
 		"outcomes": checkEveryOutcomeFences, "interleaved holders": checkInterleavedHolders, "change before begin": checkChangeBeforeBegin,
 		"several names": checkSeveralNames, "successor waits": checkSuccessorWaits, "once": checkOnce, "once in parallel": checkOnceInParallel,
 		"ended early": checkEndedEarly, "DDL": checkDDLInMySQL, "check": checkCheck, "check waits": checkCheckWaits, "rollout": checkRollout,
-		"autocommit off": checkAutocommitOff, "no right to create": checkNoRightToCreate,
+		"autocommit off": checkAutocommitOff, "no right to create": checkNoRightToCreate, "names": checkNames, "remembered token": checkRememberedToken,
 	} {
 		t.Run("one node/"+name, func(t *testing.T) { check(t, one.open(t)) })
 	}
@@ -97,7 +102,7 @@ func TestGalera(t *testing.T) {
 		s, other := one.open(t), connect(t, two.driver, two.source)
 		_, err := other.Exec("CREATE TABLE traffic (id SERIAL PRIMARY KEY, n INT)") // returns when this node has all tables
 		must(t, err)
-		successor := fence.NewDB(other, fence.MySQL)
+		successor := s.newDB(other)
 		holders := []txFunc{s.Tx, checked(s.pool, s.DB, sql.LevelDefault)}
 		for round := range int64(100) {
 			token := 2*round + 1
@@ -120,7 +125,7 @@ func TestGalera(t *testing.T) {
 		s, other := one.open(t), connect(t, two.driver, two.source)
 		_, err := other.Exec("DROP TABLE IF EXISTS traffic") // returns when this node has all tables
 		must(t, err)
-		checkHoldersOnTwoNodes(t, s, [2]*fence.DB{s.DB, fence.NewDB(other, fence.MySQL)})
+		checkHoldersOnTwoNodes(t, s, [2]*fence.DB{s.DB, s.newDB(other)})
 	})
 }
 

@@ -16,7 +16,7 @@ func checkWaitersLeaveThePoolFree(t *testing.T, s *shop) {
 	for size := 1; size <= 2; size++ {
 		pool := connect(t, s.driver, s.source)
 		pool.SetMaxOpenConns(size)
-		successor, token := fence.NewDB(pool, s.dialect), int64(2*size)
+		successor, token := s.newDB(pool), int64(2*size)
 		var thaws, results []func() error
 		for _, name := range []string{"a", "b", "c"} {
 			thaws = append(thaws, s.freeze(s.DB, name, token-1))
@@ -47,7 +47,7 @@ func checkAbandonedWaits(t *testing.T, s *shop) {
 	initial := s.number("SELECT @@GLOBAL.innodb_lock_wait_timeout")
 	s.exec("SET GLOBAL innodb_lock_wait_timeout = 3600")
 	defer s.exec(fmt.Sprint("SET GLOBAL innodb_lock_wait_timeout = ", initial))
-	successor := fence.NewDB(pool, s.dialect)
+	successor := s.newDB(pool)
 
 	hurry := func(inTx txFunc) {
 		ctx, cancel := context.WithTimeout(s.ctx, 200*time.Millisecond)

@@ -79,7 +79,7 @@ func run(ctx context.Context) (err error) {
 
 	select {
 	case <-member.Ready():
-		err = service{member.Client(), fence.NewDB(db, dialect)}.serve(working, api)
+		err = service{member.Client(), fence.NewDB(db, dialect, fence.SingleCommit())}.serve(working, api)
 	case <-working.Done():
 	}
 	if ctx.Err() != nil { // a signal

@@ -31,7 +31,7 @@ func TestBillsAndReportsSurviveFaults(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return service{p.Client(), fence.NewDB(pool, fence.SQLite)}.serve(ctx, p.Listener())
+			return service{p.Client(), fence.NewDB(pool, fence.SQLite, fence.SingleCommit())}.serve(ctx, p.Listener())
 		})
 	}, testcluster.Strict(), testcluster.WithRestarts())
 }

@@ -1,0 +1,6 @@
+// Package lockcheck has the rules of testcluster.CheckLocks. They compare the locks that two pieces
+// of work have held, so the two need not overlap in time.
+//
+// [Rows] looks for lost updates in SQL statements, and [Order] for deadlocks. Both ignore what they do
+// not understand. Nothing here is safe for concurrent use.
+package lockcheck

@@ -134,6 +134,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/serve/lockservice",
 		"github.com/raftlock/raftlock/internal/serve/verdict",
 		"github.com/raftlock/raftlock/internal/testutil/clusterhooks",
+		"github.com/raftlock/raftlock/internal/testutil/lockcheck",
 		"github.com/raftlock/raftlock/internal/testutil/memnet",
 		"github.com/raftlock/raftlock/internal/testutil/sqldriver",
 	})

@@ -22,6 +22,7 @@ const (
 // coverage is what the seeds of an exploration have tested. The mutex of the running scenario guards it.
 type coverage struct {
 	stepped   bool
+	compared  bool            // CheckLocks has understood a write
 	stray     site            // a step of the service without a process
 	expired   site            // a delayed Step whose deadline has passed
 	jobs      map[string]bool // whether each has run during the faults

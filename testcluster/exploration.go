@@ -128,6 +128,9 @@ func (e *exploration) reportGaps(t *testing.T) {
 	if allSeeds {
 		warnings = append(warnings, e.turns.leftOver(e.cfg)...)
 	}
+	if e.cfg.checkLocks && !e.total.compared {
+		warnings = append(warnings, nothingCompared)
+	}
 	if !e.cfg.strict {
 		failures, warnings = nil, append(failures, warnings...)
 	}

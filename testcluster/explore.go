@@ -136,7 +136,9 @@ func WithRestarts() ExploreOption {
 //   - No pause outlasted the TTL of a lock.
 //   - Work that continues in a run without faults has stopped after them, or goes on without its lock.
 //
-// To detect the last case, Explore calls the test's function once more before the first seed. In
+// It also fails if a deadlock lasts until a caller in the test hangs up; see [Scenario.Run].
+//
+// To detect stopped work, Explore calls the test's function once more before the first seed. In
 // that baseline run, [Scenario.Run] injects no fault, and ends the function as t.SkipNow does.
 // A lock holder's step that comes every minute there must come again within 15 minutes after the
 // faults. A lock must not stay unused for that time if its own process has asked for it again. Both
@@ -165,6 +167,8 @@ type exploreConfig struct {
 	start       time.Time
 	strict      bool
 	restarts    bool
+	checkLocks  bool
+	exempt      []string
 	stallCheck  time.Duration
 	reruns      int
 }
@@ -187,6 +191,12 @@ func (c exploreConfig) validate() error {
 		if !slices.Contains(allFaults(), kind) {
 			errs = append(errs, fmt.Errorf("WithFaults: %q is not one of %q", kind, allFaults()))
 		}
+	}
+	if len(c.exempt) > 0 && !c.checkLocks {
+		errs = append(errs, errors.New("WithExemptTables: it has no effect without CheckLocks"))
+	}
+	if slices.Contains(c.exempt, "") {
+		errs = append(errs, errors.New("WithExemptTables: a name is empty"))
 	}
 	return errors.Join(errs...)
 }

@@ -53,6 +53,12 @@ func TestExploreChild(t *testing.T) {
 	for name, serve := range zombies {
 		t.Run(name, briefly(serve, testcluster.Strict(), testcluster.WithoutReruns()))
 	}
+	for name, nest := range wrongOrders {
+		t.Run(name, inBothOrders(nest))
+	}
+	for name, via := range protocols {
+		t.Run("abandoned_"+name, via.deadlocking(takeWith(), testcluster.Strict(), testcluster.WithoutReruns()))
+	}
 	t.Run("late_steps", exploring(lateSteps, brief(testcluster.WithFaults(testcluster.FaultCut), testcluster.WithoutReruns())...))
 	t.Run("elusive_steps", briefly(elusiveSteps(), testcluster.Strict()))
 	t.Run("log_seed", exploring(logSeed, testcluster.WithDuration(time.Second)))
@@ -168,6 +174,8 @@ var misuses = map[string]struct {
 	"no_unit":       {exploring(doNothing, testcluster.WithDuration(60)), "the duration is 60ns"},
 	"no_faults":     {exploring(doNothing, testcluster.WithFaults()), "at least one kind"},
 	"unknown_fault": {exploring(doNothing, testcluster.WithFaults("flood")), `"flood" is not one of`},
+	"idle_exempt":   {exploring(doNothing, testcluster.WithExemptTables("audit")), "no effect without CheckLocks"},
+	"empty_exempt":  {exploring(doNothing, testcluster.CheckLocks(), testcluster.WithExemptTables("")), "a name is empty"},
 	"nil_option":    {exploring(doNothing, nil), "an option of Explore is nil"},
 	"nil_test":      {exploring(nil), "the function passed to Explore is nil"},
 	"nil_service":   {running(1, nil), "the function passed to Run is nil"},

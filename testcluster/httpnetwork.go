@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -28,6 +29,8 @@ type httpNetwork struct {
 type httpAddr struct {
 	hostPort string
 	process  *Process // nil for the test
+	// testGone is nil, except at the server's end of a connection from the test. It is set when that closes it.
+	testGone *atomic.Bool
 }
 
 func (httpAddr) Network() string  { return "tcp" }
@@ -85,8 +88,12 @@ func (h *httpHost) dial(ctx context.Context, network, address string) (net.Conn,
 	}
 	clientEnd, clientRelay := net.Pipe()
 	serverEnd, serverRelay := net.Pipe()
+	local := server.addr
+	if h.addr.process == nil {
+		local.testGone = new(atomic.Bool)
+	}
 	select {
-	case server.incoming <- httpConn{serverEnd, server.addr, h.addr}:
+	case server.incoming <- httpConn{serverEnd, local, h.addr, true}:
 	case <-server.listening.Done():
 		return failed(syscall.ECONNREFUSED)
 	case <-ctx.Done():
@@ -94,7 +101,7 @@ func (h *httpHost) dial(ctx context.Context, network, address string) (net.Conn,
 	}
 	go h.relay(clientRelay, server, serverRelay, func() bool { return false })
 	go server.relay(serverRelay, h, clientRelay, func() bool { return h.machine.dropsAnswers() || server.machine.dropsAnswers() })
-	return httpConn{clientEnd, h.addr, server.addr}, nil
+	return httpConn{clientEnd, h.addr, local, false}, nil
 }
 
 // reaches waits while either host is paused or cut off. It reports false if a host or ctx ends meanwhile.
@@ -159,6 +166,22 @@ func (t httpTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 type httpConn struct {
 	net.Conn
 	local, remote httpAddr
+	accepted      bool // it is the server's end
+}
+
+// Write ends a request for CheckLocks, because the next one on this connection has the same goroutine.
+func (c httpConn) Write(data []byte) (int, error) {
+	if c.accepted && c.local.process != nil {
+		c.local.process.scenario.forgetReads()
+	}
+	return c.Conn.Write(data)
+}
+
+func (c httpConn) Close() error {
+	if c.remote.testGone != nil {
+		c.remote.testGone.Store(true)
+	}
+	return c.Conn.Close()
 }
 
 func (c httpConn) LocalAddr() net.Addr  { return c.local }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
@@ -67,14 +68,19 @@ type Scenario struct {
 	absent    map[*turn]bool // faults cannot expect these steps to come
 	faultsEnd time.Time
 	traps     []*trap
-	faults    int       // those that last now, except rolling restarts
-	recovered time.Time // when the healed faults no longer block a lock
+	faults    int             // those that last now, except rolling restarts
+	recovered time.Time       // when the healed faults no longer block a lock
+	rows      *lockcheck.Rows // nil without CheckLocks
+	order     lockcheck.Order
 }
 
 func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 	s := &Scenario{exploration: e, trial: tr, t: t, holders: map[string]holding{}, worked: map[site]time.Time{}, covered: e.total}
 	s.unlocked, s.absent = map[site]unlockedStep{}, map[*turn]bool{}
 	s.sessions = sqldriver.NewSessions(e.real)
+	if e.cfg.checkLocks {
+		s.rows = lockcheck.NewRows(e.cfg.exempt)
+	}
 	if tr.kind != randomTrial {
 		s.covered = newCoverage()
 	}
@@ -115,6 +121,11 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 // The test fails if holders wait for each other, and the report names the cycle. A wait with a
 // deadline or client.WithWait is never part of a deadlock. Faults spare the processes of any other
 // cycle, and it is a deadlock if it has not ended after 10 minutes.
+//
+// With [Strict], it is also a deadlock if it lasts until the test's own HTTP or gRPC call hangs up.
+// A limit that the wait does not show, such as client.WithMaxHold or a timer that cancels the
+// context, must end the cycle before that. gRPC passes a caller's deadline on to the service, where
+// it limits the wait, so let the test cancel its gRPC calls instead.
 //
 // A holder counts as waiting if the wait has the context of its hold. It also does if the goroutine
 // that took the lock waits, until a step uses that context.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
 
 const (
@@ -43,10 +44,16 @@ func (c *processClient) Acquire(ctx context.Context, req *client.AcquireRequest)
 		return c.Client.Acquire(ctx, req)
 	}
 	call := &lockCall{AcquireRequest: *req, ctx: ctx, process: c.process, goroutine: ownGoroutine(), begun: time.Now()}
+	if s.cfg.checkLocks {
+		call.checked = &lockcheck.Grant{Name: req.LockID, Share: call.share(), Site: s.callers.here("Acquire").lines[0]}
+		s.checkNesting(call)
+	}
 	end := s.noteCall(call)
 	result, err := c.Client.Acquire(ctx, req)
 	if end(); err == nil {
 		s.noteGrant(call, result.Lock)
+	} else if s.cfg.strict {
+		s.checkAbandoned(call)
 	}
 	return result, err
 }
@@ -61,6 +68,7 @@ func (c *processClient) Renew(ctx context.Context, req *client.RenewRequest) (*c
 
 func (c *processClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	if req != nil {
+		c.process.scenario.checkRelease(c.process, req)
 		c.process.scenario.noteRelease(req.LockID, holding{c.process, req.Version})
 	}
 	return c.Client.Release(ctx, req)

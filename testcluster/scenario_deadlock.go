@@ -7,16 +7,19 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
-	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/serve/deadlock"
 	"github.com/raftlock/raftlock/pb"
 )
 
-// deadlockAfter is how long a cycle must last. A request does not show every timeout: that of a
-// mutex.Set, WithMaxHold or a timer of the service may still end it.
+// deadlockAfter is how long a cycle must last. A request does not show every timeout:
+// WithMaxHold or a timer of the service may still end it.
 const deadlockAfter = 10 * time.Minute
+
+// abandonedAfter is how long a cycle must have been known when a caller gives up. A brief one may
+// have been about to end by itself.
+const abandonedAfter = time.Second
 
 // waitCycle is a suspected deadlock. Faults spare its processes, because they would dissolve it.
 type waitCycle struct {
@@ -65,6 +68,21 @@ func (s *Scenario) checkCycle(found []*pb.Deadlock) {
 	}
 }
 
+// checkAbandoned is for a call that has failed. It fails the test if only the test's impatience has ended a cycle.
+func (s *Scenario) checkAbandoned(call *lockCall) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	cycle := s.cycle.Load()
+	if cycle == nil || s.t.Failed() || call.begun.After(cycle.since) || time.Since(cycle.since) < abandonedAfter {
+		return
+	}
+	isCall := func(l *pb.Deadlock_Link) bool { return l.Holder == call.process.name && l.WaitsFor == call.LockID }
+	if slices.ContainsFunc(cycle.Links, isCall) && testHasGivenUp(call.ctx) {
+		s.t.Errorf("testcluster: deadlock: %s. It lasted until a caller gave up, after %v. %s",
+			deadlock.Describe(cycle.Deadlock), time.Since(call.begun).Round(time.Second), deadlock.Prevention(cycle.Deadlock))
+	}
+}
+
 // awaitCycle waits until the present cycle has ended by itself, or has failed the test.
 func (s *Scenario) awaitCycle() {
 	for cycle := s.cycle.Load(); cycle != nil && s.cycle.Load() == cycle; {
@@ -80,10 +98,7 @@ func (s *Scenario) findDeadlocks() []*pb.Deadlock {
 		table.grants = append(table.grants, *g)
 	}
 	s.mu.Unlock()
-	table.calls = slices.DeleteFunc(table.calls, func(c *lockCall) bool {
-		_, limited := c.ctx.Deadline()
-		return limited || !c.Wait || c.WaitTimeout < retry.MaxWait || !c.process.Running()
-	})
+	table.calls = slices.DeleteFunc(table.calls, func(c *lockCall) bool { return c.isLimited() || !c.process.Running() })
 	slices.SortStableFunc(table.calls, func(a, b *lockCall) int { return cmp.Compare(b.Priority, a.Priority) })
 	return deadlock.Find(table, table.nestedWaits())
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
 
 // lockCall is an Acquire of a process. It does not change.
@@ -19,6 +20,7 @@ type lockCall struct {
 	process   *Process
 	goroutine string
 	begun     time.Time
+	checked   *lockcheck.Grant // nil without CheckLocks
 }
 
 func (c *lockCall) share() command.Share {
@@ -36,6 +38,9 @@ type lockGrant struct {
 	renewed    bool
 	released   bool // before it expired
 	askedAgain bool // by its own process
+	// nestings are waits of its goroutine with another context. They count if that goroutine also
+	// releases it, because otherwise it may have passed the lock on.
+	nestings []lockcheck.Nesting
 }
 
 // holding is the newest exclusive grant of a lock.
@@ -98,6 +103,9 @@ func (s *Scenario) noteGrant(call *lockCall, lock *client.Lock) {
 	if !isRecord(&client.LockInfo{LockID: call.LockID, Metadata: call.Metadata}) {
 		p.grants[token] = &lockGrant{lockCall: call, token: token, expires: lock.ExpiresAt}
 		s.grants = append(s.grants, p.grants[token])
+		if call.checked != nil {
+			p.held = append(p.held, p.grants[token])
+		}
 	}
 	s.timeline.add(e)
 }

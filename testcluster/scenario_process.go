@@ -40,6 +40,7 @@ type Process struct {
 type past struct {
 	firstSteps map[*turn]time.Duration // since its last fault
 	grants     map[int64]*lockGrant    // all that it has had, by token
+	held       []*lockGrant            // for CheckLocks: those that it has not released, even if they have expired
 }
 
 // Name returns "p1", "p2" and so on. A restarted process has a new name.
@@ -85,11 +86,16 @@ func processOf(ctx context.Context) *Process {
 	if p, ok := ctx.Value(processKey{}).(*Process); ok {
 		return p
 	}
+	return serverAddrOf(ctx).process
+}
+
+// serverAddrOf returns the local address of the connection that has brought a request.
+func serverAddrOf(ctx context.Context) httpAddr {
 	addr, _ := ctx.Value(http.LocalAddrContextKey).(httpAddr)
 	if caller, ok := peer.FromContext(ctx); ok && addr.process == nil {
 		addr, _ = caller.LocalAddr.(httpAddr)
 	}
-	return addr.process
+	return addr
 }
 
 func (s *Scenario) startProcess(index int, note string) {
@@ -100,9 +106,9 @@ func (s *Scenario) startProcess(index int, note string) {
 	}
 	name := fmt.Sprint("p", len(s.processes)+1)
 	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
-	p.past = &past{map[*turn]time.Duration{}, map[int64]*lockGrant{}}
+	p.past = &past{firstSteps: map[*turn]time.Duration{}, grants: map[int64]*lockGrant{}}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
-	p.host = s.network.add(httpAddr{name + ".invalid:80", p}, p.locks.machine)
+	p.host = s.network.add(httpAddr{hostPort: name + ".invalid:80", process: p}, p.locks.machine)
 	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)
 	p.service.disturbedSince = s.disturbedSince
 	s.processes = append(s.processes, p)

@@ -33,6 +33,14 @@ func (s site) String() string {
 	return fmt.Sprintf("%s (%s, from %s)", s.name, s.lines[0], s.lines[1])
 }
 
+// place is like String, without the operation.
+func (s site) place() string {
+	if s.lines[1] == "" {
+		return s.lines[0]
+	}
+	return fmt.Sprintf("%s (from %s)", s.lines[0], s.lines[1])
+}
+
 // callStack identifies a site before its frames are resolved.
 type callStack struct {
 	operation string // empty for Step

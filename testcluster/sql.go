@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
@@ -34,19 +35,13 @@ func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
 	if p.dead() {
 		return nil, errDead
 	}
-	pool, err := s.sessions.Open(sqldriver.Process{
-		Life:       p.host.life,
-		NewStepper: func() sqldriver.Stepper { return &sqlStepper{process: p} },
-		Backoff:    func() { p.delay(stepLatency) },
-	}, driverName, dataSource)
+	pool, err := s.sessions.Open(p.poolOwner(driverName, dataSource), driverName, dataSource)
 	if err != nil {
 		return nil, fmt.Errorf("testcluster: open the database: %w", err)
 	}
 	db := sql.OpenDB(pool)
 	s.exits.Go(func() {
-		<-p.host.life.Done()
-		time.Sleep(deliveryTime) // a kill after a step lets its statement through
-		pool.Disconnect()
+		p.disconnectAtEnd(pool)
 		<-p.exited
 		_ = db.Close() // its connections return no error
 		pool.Shutdown()
@@ -54,13 +49,38 @@ func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
 	return db, nil
 }
 
+func (p *Process) poolOwner(driverName, dataSource string) sqldriver.Process {
+	return sqldriver.Process{
+		Life: p.host.life,
+		NewStepper: func() sqldriver.Stepper {
+			return &sqlStepper{process: p, checked: p.scenario.newCheckedSession(driverName, dataSource)}
+		},
+		Backoff: func() { p.delay(stepLatency) },
+	}
+}
+
+func (p *Process) disconnectAtEnd(pool *sqldriver.Pool) {
+	<-p.host.life.Done()
+	time.Sleep(deliveryTime) // a kill after a step lets its statement through
+	pool.Disconnect()
+}
+
 // sqlStepper makes steps of the operations of one connection.
 type sqlStepper struct {
 	process *Process
-	worked  bool // the service has made a statement since the last Begin
+	worked  bool               // the service has made a statement since the last Begin
+	checked *lockcheck.Session // nil without CheckLocks; the scenario's mutex guards it
 }
 
-func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, run func() error) error {
+func (c *sqlStepper) EndTx() {
+	if c.checked != nil {
+		c.process.scenario.mu.Lock()
+		defer c.process.scenario.mu.Unlock()
+		c.checked.Rollback()
+	}
+}
+
+func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, run func() ([]lockcheck.Statement, error)) error {
 	p := c.process
 	where := p.scenario.callers.here(op.Name)
 	if op.Name == sqldriver.Commit && c.worked {
@@ -74,7 +94,10 @@ func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, ru
 	if at.faultBefore == FaultLostCommit {
 		return sqldriver.ErrBroken
 	}
-	err := run()
+	done, err := run()
+	if c.checked != nil {
+		p.scenario.checkStatements(c.checked, at, done)
+	}
 	if at.commits && err == nil {
 		p.scenario.checkInvariants(at)
 	}

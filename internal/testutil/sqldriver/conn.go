@@ -6,6 +6,8 @@ import (
 	"database/sql/driver"
 	"errors"
 	"regexp"
+
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
 
 // locksSession matches the statements whose locks outlast them without a sql.Tx.
@@ -54,14 +56,22 @@ func (c *conn) callNow(work func() error) (result error) {
 	return result
 }
 
-func (c *conn) step(ctx context.Context, operation, query string, work func() error) error {
+// step calls work, which sets the rows of st.
+func (c *conn) step(ctx context.Context, operation string, st *lockcheck.Statement, work func() error) error {
+	query := st.SQL
+	if operation == Begin || operation == Commit {
+		query = ""
+	}
 	op := Operation{Name: operation, SQL: query, Commits: operation == Commit || operation != Begin && !c.inTx && !selects.MatchString(query)}
-	err := c.stepper.Step(ctx, c.txContext, op, func() error {
+	err := c.stepper.Step(ctx, c.txContext, op, func() ([]lockcheck.Statement, error) {
 		c.sessionLocks = c.sessionLocks || locksSession.MatchString(query)
 		if c.sessionLocks || operation == Begin {
 			c.mayLock()
 		}
-		return c.call(ctx, work)
+		if err := c.call(ctx, work); err != nil {
+			return nil, err
+		}
+		return []lockcheck.Statement{*st}, nil
 	})
 	if errors.Is(err, ErrBroken) {
 		c.close()
@@ -74,7 +84,8 @@ func (c *conn) Begin() (driver.Tx, error) {
 }
 
 func (c *conn) BeginTx(ctx context.Context, opts driver.TxOptions) (driver.Tx, error) {
-	err := c.step(ctx, Begin, "", func() (err error) {
+	begin := &lockcheck.Statement{SQL: "BEGIN " + sql.IsolationLevel(opts.Isolation).String()}
+	err := c.step(ctx, Begin, begin, func() (err error) {
 		c.tx, err = c.conn.BeginTx(context.Background(), &sql.TxOptions{Isolation: sql.IsolationLevel(opts.Isolation), ReadOnly: opts.ReadOnly})
 		return err
 	})
@@ -90,7 +101,7 @@ func (c *conn) Commit() error {
 	defer c.endTx()
 	ctx := context.WithoutCancel(c.txContext)
 	c.txContext = ctx // nothing takes a commit back
-	err := c.step(ctx, Commit, "", func() error { return c.takeTx().Commit() })
+	err := c.step(ctx, Commit, &lockcheck.Statement{SQL: "COMMIT"}, func() error { return c.takeTx().Commit() })
 	if err != nil {
 		c.close() // the transaction may still be open
 	}
@@ -113,6 +124,7 @@ func (c *conn) takeTx() (tx *sql.Tx) {
 
 func (c *conn) endTx() {
 	c.txContext, c.inTx = context.Background(), false
+	c.stepper.EndTx()
 	if c.isOpen() { // otherwise it keeps its locks until it is disconnected
 		c.noteUnlock(c.sessionLocks)
 	}

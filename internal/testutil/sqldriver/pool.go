@@ -7,6 +7,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
 
 // ErrDead is returned after the end of a process.
@@ -29,8 +31,11 @@ type Operation struct {
 
 // A Stepper decides when the operations of one connection happen.
 type Stepper interface {
-	// Step calls run at most once. It must return as soon as abort ends.
-	Step(ctx, abort context.Context, op Operation, run func() error) error
+	// Step calls run at most once, which returns the statements that have succeeded. It must return
+	// as soon as abort ends.
+	Step(ctx, abort context.Context, op Operation, run func() ([]lockcheck.Statement, error)) error
+	// EndTx says that no transaction is open. A rollback is no step.
+	EndTx()
 }
 
 // Process is the owner of a pool.

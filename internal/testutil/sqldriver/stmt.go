@@ -6,6 +6,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
 
 // stmt is a statement of a conn. Outside of the transaction that has prepared it, it is sent as text.
@@ -19,7 +21,8 @@ type stmt struct {
 func (s *stmt) ExecContext(ctx context.Context, named []driver.NamedValue) (driver.Result, error) {
 	args := argumentsOf(named)
 	var copied copiedResult
-	err := s.conn.step(ctx, Exec, s.query, func() (err error) {
+	st := &lockcheck.Statement{SQL: s.query, Args: named}
+	err := s.conn.step(ctx, Exec, st, func() (err error) {
 		var result sql.Result
 		if runner := s.conn.runner(); runner == s.preparedBy {
 			result, err = s.prepared.Exec(args...)
@@ -29,6 +32,7 @@ func (s *stmt) ExecContext(ctx context.Context, named []driver.NamedValue) (driv
 		if err == nil {
 			copied.id, copied.idErr = result.LastInsertId()
 			copied.rows, copied.rowsErr = result.RowsAffected()
+			st.Rows = copied.rows
 		}
 		return err
 	})
@@ -41,17 +45,21 @@ func (s *stmt) ExecContext(ctx context.Context, named []driver.NamedValue) (driv
 func (s *stmt) QueryContext(ctx context.Context, named []driver.NamedValue) (driver.Rows, error) {
 	args := argumentsOf(named)
 	var copied memoryRows
-	err := s.conn.step(ctx, Query, s.query, func() (err error) {
+	st := &lockcheck.Statement{SQL: s.query, Args: named}
+	err := s.conn.step(ctx, Query, st, func() (err error) {
 		var rows *sql.Rows
 		if runner := s.conn.runner(); runner == s.preparedBy {
 			rows, err = s.prepared.Query(args...)
 		} else {
 			rows, err = runner.QueryContext(context.Background(), s.query, args...)
 		}
-		if err != nil {
-			return err
+		if err == nil {
+			err = copied.read(rows)
 		}
-		return copied.read(rows)
+		if err == nil {
+			st.Rows = int64(len(copied.sets[0].rows))
+		}
+		return err
 	})
 	if err != nil {
 		return nil, err

@@ -37,6 +37,8 @@ func (p *pulse) beat() { p.now.Store(time.Now().UnixNano()) }
 func runBubble(t *testing.T, pulse *pulse, interval time.Duration, test func(*testing.T)) (passed bool) {
 	var name atomic.Value
 	name.Store("")
+	var failed atomic.Bool
+	failed.Store(true) // until the test has ended
 	inside := func() []bubbled { return goroutinesOf(name.Load().(string)) }
 
 	var watchdog sync.WaitGroup
@@ -49,13 +51,20 @@ func runBubble(t *testing.T, pulse *pulse, interval time.Duration, test func(*te
 		switch r := recover(); {
 		case r == nil:
 		case strings.HasPrefix(fmt.Sprint(r), "deadlock:"):
-			t.Errorf("testcluster: these goroutines never end:\n%s", stacks(inside()))
+			all := inside()
+			leaked := slices.DeleteFunc(slices.Clone(all), bubbled.isUnstoppable)
+			if len(leaked) > 0 || len(all) == 0 {
+				t.Errorf("testcluster: these goroutines never end:\n%s", stacks(leaked))
+			} else {
+				passed = !failed.Load()
+			}
 		default:
 			panic(r)
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
 		name.Store(ownBubble())
+		t.Cleanup(func() { failed.Store(t.Failed()) })
 		test(t)
 	})
 	return true
@@ -141,6 +150,12 @@ func stalledByMutex(all []bubbled) (waiting []bubbled) {
 type bubbled struct {
 	state string // what it waits for
 	text  string // the whole print
+}
+
+// isUnstoppable reports whether a library has started g, and offers no way to end it. GORM does
+// that for the cache of PrepareStmt.
+func (g bubbled) isUnstoppable() bool {
+	return strings.Contains(g.text, "\ncreated by gorm.io/gorm/internal/lru.NewLRU")
 }
 
 // header is what a goroutine of a bubble starts with when it is printed.

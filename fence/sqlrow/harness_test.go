@@ -21,7 +21,9 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("gorm.io/gorm/internal/lru.NewLRU[...].func1")) // GORM cannot stop it
+}
 
 const (
 	patience  = 2 * time.Minute

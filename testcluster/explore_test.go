@@ -59,6 +59,7 @@ func TestExploreChild(t *testing.T) {
 	for name, via := range protocols {
 		t.Run("abandoned_"+name, via.deadlocking(takeWith(), testcluster.Strict(), testcluster.WithoutReruns()))
 	}
+	t.Run("leak_with_check", exploring(leakWithCheck, brief(testcluster.Strict(), testcluster.WithoutReruns(), testcluster.WithFaults(testcluster.FaultLeaderCrash))...))
 	t.Run("late_steps", exploring(lateSteps, brief(testcluster.WithFaults(testcluster.FaultCut), testcluster.WithoutReruns())...))
 	t.Run("elusive_steps", briefly(elusiveSteps(), testcluster.Strict()))
 	t.Run("log_seed", exploring(logSeed, testcluster.WithDuration(time.Second)))

@@ -200,6 +200,9 @@ func (s *Scenario) checkRecovery() {
 	s.enter(checking)
 	recovered := time.Now().Add(-retryMargin)
 	s.awaitCycle()
+	if s.cfg.strict && len(s.checks) > 0 {
+		s.logStoppedWork(healed)
+	}
 	for _, check := range s.checks {
 		check()
 	}
@@ -226,7 +229,7 @@ func (s *Scenario) Go(fn func(ctx context.Context)) {
 
 // OnRecovered registers a function that Run calls after all faults are healed and the locks of dead
 // processes have expired. The service runs undisturbed until check returns, so check can sleep and
-// expect progress.
+// expect progress. With [Strict], the work that has stopped by then is listed before check's errors.
 func (s *Scenario) OnRecovered(check func()) {
 	s.t.Helper()
 	s.requireSetup("OnRecovered", check != nil)

@@ -82,6 +82,19 @@ func (s *Scenario) checkProgress(healed, recovered time.Time) {
 	}
 }
 
+// logStoppedWork explains a failure of OnRecovered's checks in advance. They must not wait for the
+// verdict of checkProgress, or a service that takes minutes to recover would pass them.
+func (s *Scenario) logStoppedWork(healed time.Time) {
+	quiet := min(time.Since(healed), s.cfg.period())
+	switch stopped, unlocked := s.stoppedWork(time.Now().Add(-quiet)); {
+	case s.t.Failed():
+	case unlocked != nil:
+		s.t.Logf("testcluster: work goes on without its lock so far:\n%s\n%s", firstLines(unlocked), unlockedCure)
+	case stopped != nil:
+		s.t.Logf("testcluster: work has stopped, at least for the last %v:\n%s\n%s", quiet, firstLines(stopped), stoppedCure)
+	}
+}
+
 func firstLines(lines []string) string {
 	slices.Sort(lines)
 	lines = slices.Compact(lines)

@@ -40,3 +40,27 @@ func TestStrictReportsALeaderWithoutItsLock(t *testing.T) {
 		}
 	}
 }
+
+// leakWithCheck keeps its lock until it stops, and has its own check of progress.
+func leakWithCheck(t *testing.T, s *testcluster.Scenario) {
+	s.OnRecovered(func() { t.Fatal("nobody is served") })
+	s.Run(1, func(ctx context.Context, p *testcluster.Process) error {
+		var leaked []*client.Held
+		defer func() {
+			for _, held := range leaked {
+				_ = held.Release(context.WithoutCancel(ctx))
+			}
+		}()
+		return repeat(ctx, func() {
+			if held, err := client.Hold(ctx, p.Client(), "a", client.WithWait(time.Second)); err == nil {
+				leaked = append(leaked, held)
+				_ = testcluster.Step(held.Context())
+			}
+		})
+	})
+}
+
+func TestStrictExplainsBeforeOnRecoveredFails(t *testing.T) {
+	out, _ := exploreInChild(t, "leak_with_check", "default")
+	wantOutput(t, out, `(?s)p1 holds "a" without using it.*nobody is served`)
+}

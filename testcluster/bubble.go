@@ -124,9 +124,9 @@ func causeOfStall(awake []bubbled) string {
 	some := matcher(awake)
 	switch {
 	case some(regexp.QuoteMeta(reflect.TypeFor[sqldriver.Pool]().PkgPath())):
-		return "a SQL call is blocked in the database. Commit or roll back open transactions on any sql.DB that was not opened with Process.OpenDB"
+		return "a SQL call is blocked in the database. Commit or roll back open transactions on any sql.DB that was not opened with Process.OpenDB or Process.DialPostgreSQL"
 	case some(`\[(IO wait|syscall)`):
-		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.Listener and Process.Dial"
+		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.DialPostgreSQL for pgxpool, Process.Listener and Process.Dial"
 	case some(`\[runn`):
 		return "a goroutine runs without ever waiting. Let its loop sleep, and end it with its context"
 	}

@@ -15,7 +15,7 @@ import (
 
 const (
 	noStepGap = "no step took effect: no process has called Step with its own context, so all faults struck at random times, which finds few bugs. " +
-		"Open the database with Process.OpenDB, or call Step before each operation of the store"
+		"Open the database with Process.OpenDB, give pgxpool the dialer Process.DialPostgreSQL, or call Step before each operation of the store"
 	stoppedCure = "Release locks on every path, and try again after an error or a lost lock"
 )
 

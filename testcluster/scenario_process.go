@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
 // restartDelay is how long the supervisor of WithRestarts waits.
@@ -33,7 +34,8 @@ type Process struct {
 	dice       *rand.Rand
 	fault      *injection // the one that it suffers, or nil
 	lostCommit bool
-	*past      // a pointer keeps Process comparable
+	dialer     *sqldriver.Pool // nil before DialPostgreSQL
+	*past                      // a pointer keeps Process comparable
 }
 
 // past is what a process has done.

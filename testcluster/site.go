@@ -83,11 +83,13 @@ func siteOf(operation string, frames []runtime.Frame) site {
 	return s
 }
 
-// madeByFence reports whether package fence is the caller of database/sql.
+// madeByFence reports whether package fence is the caller of database/sql, or of pgx.
 func madeByFence(frames []runtime.Frame) bool {
 	for i := 1; i < len(frames); i++ {
-		if inPackageOf[sql.DB](frames[i-1].Function) && !inPackageOf[sql.DB](frames[i].Function) {
-			return inPackageOf[fence.DB](frames[i].Function)
+		inFence := inPackageOf[fence.DB](frames[i].Function)
+		callsSQL := inPackageOf[sql.DB](frames[i-1].Function) && !inPackageOf[sql.DB](frames[i].Function)
+		if inFence || callsSQL || inService(frames[i]) {
+			return inFence
 		}
 	}
 	return false

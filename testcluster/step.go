@@ -25,7 +25,7 @@ var errDead = sqldriver.ErrDead
 
 // Step marks an operation at which [Explore] may inject a fault. Call it first in each method of a
 // fake store, before the method locks a mutex, or in a hook of a real store's client. For SQL, use
-// [Process.OpenDB] instead.
+// [Process.OpenDB] or [Process.DialPostgreSQL] instead.
 //
 //	if err := testcluster.Step(ctx); err != nil {
 //		return err

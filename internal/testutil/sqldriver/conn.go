@@ -46,16 +46,6 @@ func (c *conn) call(ctx context.Context, work func() error) error {
 	return result
 }
 
-// callNow takes no virtual time. It is for cleanups, which database/sql may await with a mutex.
-func (c *conn) callNow(work func() error) (result error) {
-	done, err := c.start(func() { result = work() })
-	if err != nil {
-		return err
-	}
-	<-done
-	return result
-}
-
 // step calls work, which sets the rows of st.
 func (c *conn) step(ctx context.Context, operation string, st *lockcheck.Statement, work func() error) error {
 	query := st.SQL

@@ -1,5 +1,6 @@
 // Package sqldriver is the database/sql driver of testcluster.Process.OpenDB. Its callers are in a
-// synctest bubble, and it runs their statements on a real driver outside of it.
+// synctest bubble, and it runs their statements on a real driver outside of it. For DialPostgreSQL, it
+// does the same with a socket.
 package sqldriver
 
 import (

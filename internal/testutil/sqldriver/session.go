@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -38,6 +39,7 @@ type session struct {
 	// Only the calls use these.
 	conn *sql.Conn
 	tx   *sql.Tx
+	raw  net.Conn // instead of both, for a socket
 
 	// The group's mutex guards the rest.
 	lastCall <-chan struct{}
@@ -83,6 +85,16 @@ func (s *session) start(call func()) (done <-chan struct{}, _ error) {
 	}
 	s.lastCall = s.group.real.start(call)
 	return s.lastCall, nil
+}
+
+// callNow takes no virtual time. It is for cleanups, which database/sql may await with a mutex.
+func (s *session) callNow(work func() error) (result error) {
+	done, err := s.start(func() { result = work() })
+	if err != nil {
+		return err
+	}
+	<-done
+	return result
 }
 
 // await waits for a call. Only while that is blocked does virtual time pass, and do the contexts count.
@@ -168,5 +180,8 @@ func (s *session) disconnect() {
 	}
 	if s.conn != nil {
 		_ = s.conn.Close()
+	}
+	if s.raw != nil {
+		_ = s.raw.Close()
 	}
 }

@@ -1,7 +1,9 @@
 package testcluster
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"reflect"
 	"regexp"
 	"runtime"
@@ -68,6 +70,14 @@ func runBubble(t *testing.T, pulse *pulse, interval time.Duration, test func(*te
 		test(t)
 	})
 	return true
+}
+
+// prepareResolver is called outside of a bubble. Package net makes global channels at its first
+// lookup. If they belonged to one bubble, a lookup in the next would crash the program.
+func prepareResolver(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, _ = net.DefaultResolver.LookupHost(ctx, "localhost")
 }
 
 // watchForStall panics if virtual time stands still. If the same goroutines wait for a mutex, three looks

@@ -76,6 +76,7 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	case inBubble():
 		t.Fatal("testcluster: call Explore outside of synctest.Test: it makes a bubble for each seed")
 	}
+	prepareResolver(t.Context())
 	e := &exploration{cfg: cfg, test: test, real: sqldriver.StartRealTime(), total: newCoverage(), turns: newTurns()}
 	e.baselines = []*baseline{{start: cfg.start}}
 	defer e.real.Stop()

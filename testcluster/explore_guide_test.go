@@ -2,6 +2,8 @@ package testcluster_test
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"testing"
 
@@ -98,4 +100,37 @@ func TestProgramsOfTheTestingGuide(t *testing.T) {
 	if out, failed := exploreInChild(t, "guide_fix$/^seed="+command[2], "default"); failed {
 		t.Error(out)
 	}
+}
+
+// provider is an outside HTTP service that records the keys of its payments.
+type provider struct{ charged sync.Map }
+
+func (p *provider) RoundTrip(r *http.Request) (*http.Response, error) {
+	if err := testcluster.Step(context.WithoutCancel(r.Context())); err != nil {
+		return nil, err
+	}
+	p.charged.Store(r.Header.Get("Idempotency-Key"), true)
+	answer := httptest.NewRecorder()
+	answer.WriteHeader(http.StatusCreated)
+	return answer.Result(), nil
+}
+
+// Strict fails unless the mock's steps take effect.
+func TestMockOfTheTestingGuide(t *testing.T) {
+	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
+		mock := new(provider)
+		payments := &http.Client{Transport: mock}
+		s.Run(2, locking(func(ctx context.Context, _ int64) error {
+			request, _ := http.NewRequestWithContext(ctx, "POST", "https://payments.invalid/charges", nil)
+			request.Header.Set("Idempotency-Key", "order-1")
+			response, err := payments.Do(request)
+			if err == nil {
+				err = response.Body.Close()
+			}
+			return err
+		}))
+		if _, ok := mock.charged.Load("order-1"); !ok {
+			t.Error("nothing was charged")
+		}
+	}, brief(testcluster.Strict())...)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -126,6 +127,15 @@ func checkCheckLocks(t *testing.T, server string) {
 func TestCheckLocksOnSQLite(t *testing.T) {
 	checkCheckLocks(t, "")
 	t.Run("exempt", checking("", (*depositor).misspeltLock, testcluster.WithExemptTables("account")))
+}
+
+// The guide's report must occur in a real one, except for its files and lines.
+func TestCheckLocksReportsAsInTheGuide(t *testing.T) {
+	page, err := os.ReadFile("../../docs/guides/testing.md")
+	must(t, err)
+	shown := regexp.MustCompile("(?s)## CheckLocks.*?```text\n(.*?)\n```").FindSubmatch(page)[1]
+	told := regexp.MustCompile(`bank\\.go:\d+`).ReplaceAllString(regexp.QuoteMeta(string(shown)), `\w+\.go:\d+`)
+	wantFailure(t, "", strings.ReplaceAll(told, "\t", `\s*`), checking("", (*depositor).misspeltLock, testcluster.WithFaults(testcluster.FaultLeaderCrash)))
 }
 
 func TestCheckLocksOnPostgreSQL(t *testing.T) { checkCheckLocks(t, serverOfParent(t, startPostgreSQL)) }

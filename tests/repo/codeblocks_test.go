@@ -28,6 +28,8 @@ var claims = []claim{
 	{page: "docs/guides/testing.md", prefix: "s.Invariant(", source: "fence/sqlrow/explore_commit_test.go", test: "TestExploreEndsAtTheFirstViolation"},
 	{page: "docs/guides/testing.md", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},
 	{page: "docs/guides/testing.md", source: "testcluster/explore_guide_test.go", test: "TestProgramsOfTheTestingGuide"},
+	{page: "docs/guides/testing.md", source: "fence/sqlrow/explore_pgxpool_test.go", test: "TestExplorePgxpool"},
+	{page: "docs/guides/testing.md", language: "text", section: "CheckLocks", file: "fence/sqlrow/explore_checklocks_test.go", test: "TestCheckLocksReportsAsInTheGuide"},
 	{page: "docs/guides/testing.md", language: "text", file: "fence/sqlrow/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", source: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
 	{page: "docs/guides/testing.md", source: "examples/service/api_test.go", test: "TestAnswers"},

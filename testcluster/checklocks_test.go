@@ -56,10 +56,11 @@ var wrongOrders = map[string]nestFunc{
 func TestCheckLocksFindsOppositeOrders(t *testing.T) {
 	for name := range wrongOrders {
 		out, _ := exploreInChild(t, name, "default")
-		wantOutput(t, out, `nested in both orders.*\n\s*"b" \(taken at .*\) inside "a" .*\n\s*"a" .* inside "b"`, "FAILS CheckLocks")
-		if name != "nested_mutex" { // a Set asks from a goroutine of its own
-			wantOutput(t, out, `"b" \(taken at checklocks_test.go:\d+\) inside "a" \(taken at checklocks_test.go:\d+\)`)
+		taken := ` \(taken at checklocks_test.go:\d+\)`
+		if name == "nested_mutex" {
+			taken = ` \(taken in the background\)`
 		}
+		wantOutput(t, out, `nested in both orders.*\n\s*"b"`+taken+` inside "a"`+taken+`\n\s*"a"`+taken+` inside "b"`+taken, "FAILS CheckLocks")
 	}
 }
 

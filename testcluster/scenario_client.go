@@ -45,7 +45,10 @@ func (c *processClient) Acquire(ctx context.Context, req *client.AcquireRequest)
 	}
 	call := &lockCall{AcquireRequest: *req, ctx: ctx, process: c.process, goroutine: ownGoroutine(), begun: time.Now()}
 	if s.cfg.checkLocks {
-		call.checked = &lockcheck.Grant{Name: req.LockID, Share: call.share(), Site: s.callers.here("Acquire").lines[0]}
+		call.checked = &lockcheck.Grant{Name: req.LockID, Share: call.share()}
+		if at := s.callers.here("Acquire"); !at.inLibrary {
+			call.checked.Site = at.lines[0]
+		}
 		s.checkNesting(call)
 	}
 	end := s.noteCall(call)

@@ -24,6 +24,8 @@ type site struct {
 	// minor marks a step that only prepares the service's own, such as a token check of fence.DB.
 	// Faults do not aim at it.
 	minor bool
+	// inLibrary marks a call from a library's own goroutine, whose lines are not those of the service.
+	inLibrary bool
 }
 
 func (s site) String() string {
@@ -74,7 +76,8 @@ func siteOf(operation string, frames []runtime.Frame) site {
 		frames = withoutHook(frames)
 		_, s.name, _ = strings.Cut(path.Base(frames[0].Function), ".")
 	}
-	if slices.ContainsFunc(frames, inService) {
+	s.inLibrary = !slices.ContainsFunc(frames, inService)
+	if !s.inLibrary {
 		frames = slices.DeleteFunc(frames, func(f runtime.Frame) bool { return !inService(f) })
 	}
 	for i, f := range frames[:min(len(frames), len(s.lines))] {

@@ -11,17 +11,21 @@ import (
 type Grant struct {
 	Name  string
 	Share command.Share
-	Site  string // where the service takes it
+	Site  string // where the service takes it; empty if a library does
 	// Released is set when the process gives it up. A grant that has only expired still counts,
 	// because the fencing token covers that case.
 	Released bool
 }
 
 func (g *Grant) String() string {
-	if g.Share.IsSet() {
-		return fmt.Sprintf("%q (shared, taken at %s)", g.Name, g.Site)
+	taken := "taken at " + g.Site
+	if g.Site == "" {
+		taken = "taken in the background"
 	}
-	return fmt.Sprintf("%q (taken at %s)", g.Name, g.Site)
+	if g.Share.IsSet() {
+		taken = "shared, " + taken
+	}
+	return fmt.Sprintf("%q (%s)", g.Name, taken)
 }
 
 // excludes reports whether the two cannot be held at the same time.

@@ -20,6 +20,7 @@ import (
 
 const (
 	serviceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
+	dirVariable       = "RAFTLOCK_SERVICE_ACCOUNT_DIR"
 	maxAnswerBytes    = 2 << 20 // Kubernetes allows 256 KiB of annotations, and JSON takes up to six bytes for one
 	dialTimeout       = 10 * time.Second
 )
@@ -43,7 +44,7 @@ type answer struct {
 
 func newAPIServer() *apiServer {
 	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
-	a := &apiServer{dir: cmp.Or(os.Getenv("RAFTLOCK_SERVICE_ACCOUNT_DIR"), serviceAccountDir), address: net.JoinHostPort(host, port)}
+	a := &apiServer{dir: cmp.Or(pathFromEnv(dirVariable), serviceAccountDir), address: net.JoinHostPort(host, port)}
 	a.transport = &http.Transport{DialTLSContext: a.dial, IdleConnTimeout: time.Minute}
 	if host == "" || port == "" {
 		a.invalid = errors.New("arbiter: KUBERNETES_SERVICE_HOST or KUBERNETES_SERVICE_PORT is not set: a Lease can only be the arbiter inside a pod")
@@ -62,9 +63,26 @@ func newAPIServer() *apiServer {
 	return a
 }
 
+// pathFromEnv drops the quotes and the carriage return that Docker's --env-file keeps, unless such a
+// path exists. Package settings does the same for the other variables, but it imports this one.
+func pathFromEnv(variable string) string {
+	path := os.Getenv(variable)
+	if _, err := os.Stat(path); err == nil {
+		return path
+	}
+	path = strings.TrimSpace(path)
+	if last := len(path) - 1; last > 0 && path[0] == path[last] && (path[0] == '"' || path[0] == '\'') {
+		return strings.TrimSpace(path[1:last])
+	}
+	return path
+}
+
 // read is called for each use of a file, because the kubelet replaces the token and the CA.
 func (a *apiServer) read(name string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(a.dir, name))
+	if err != nil && a.dir != serviceAccountDir {
+		return "", fmt.Errorf("the pod's service account is not mounted at %q; correct %s, or set serviceAccountName, and automountServiceAccountToken: true: %w", a.dir, dirVariable, err)
+	}
 	if err != nil {
 		return "", fmt.Errorf("the pod's service account is not mounted; set serviceAccountName, and automountServiceAccountToken: true: %w", err)
 	}

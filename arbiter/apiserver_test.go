@@ -24,6 +24,16 @@ func TestKubernetesNeedsAPodWithAServiceAccount(t *testing.T) {
 	wantInvalid(t, arbiter.Kubernetes("billing"), "inside a pod")
 }
 
+func TestServiceAccountDirIsReadAsOtherVariablesAre(t *testing.T) {
+	api, _ := inPod(t)
+	for _, value := range []string{`"` + api.Dir + `"`, api.Dir + "\r", " '" + api.Dir + "'\r"} {
+		t.Setenv("RAFTLOCK_SERVICE_ACCOUNT_DIR", value)
+		must(t, arbiter.Kubernetes("billing").(interface{ Validate() error }).Validate())
+	}
+	t.Setenv("RAFTLOCK_SERVICE_ACCOUNT_DIR", `"`+api.Dir)
+	wantInvalid(t, arbiter.Kubernetes("billing"), "correct RAFTLOCK_SERVICE_ACCOUNT_DIR")
+}
+
 func TestTokenIsReadForEachCall(t *testing.T) {
 	api, store := inPod(t)
 	write(t, store, "first")

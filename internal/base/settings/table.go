@@ -51,7 +51,7 @@ func all() []Setting {
 		{Name: "secret"}, {Name: "service-account-dir"},
 		{Name: "endpoints"}, {Name: "tls"}, {Name: "ca", Path: true}, {Name: "cert", Path: true}, {Name: "key", Path: true}, {Name: "server-name"},
 		{Name: "timeout"}, {Name: "wait"}, {Name: "ttl"}, {Name: "priority"}, {Name: "client-id"}, {Name: "kill-after"}, {Name: "linger"},
-		{Name: "lock"}, {Name: "token"}, {Name: "due"},
+		{Name: "lock"}, {Name: "token"}, {Name: "due"}, {Name: "secret-removed"},
 	}...)
 }
 

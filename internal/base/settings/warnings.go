@@ -29,6 +29,8 @@ func Warnings() (warnings []string) {
 		case meant.Name != "secret" && meant.Name != "lock" && trailingComment.MatchString(value): // a secret may have comments, and the command sets the lock
 			warnings = append(warnings, name+` ends in a "# comment", which counts as part of its value: env files of Docker and systemd need comments on their own lines. `+
 				"If the value is intended, or a member already has data under it, put it in quotes")
+		case slices.Contains([]string{"arbiter-grace", "voter-grace", "leave-timeout"}, meant.Name) && isZero(value):
+			warnings = append(warnings, name+" is 0, which means its default: it turns nothing off")
 		case meant.Path && (value != parse.Unquote(value) || value[0] == '~') && exists(value):
 			warnings = append(warnings, name+" is taken literally, with its quotes, spaces or ~, because such a path exists: move it to where it belongs")
 		}
@@ -36,10 +38,19 @@ func Warnings() (warnings []string) {
 	return warnings
 }
 
-// closest returns the setting whose variable differs from name by at most a slip of the hand.
+func isZero(duration string) bool {
+	d, err := parse.Duration(parse.Unquote(duration))
+	return err == nil && d == 0
+}
+
+// serviceLink matches the variables that Kubernetes sets for a Service such as raftlock-client.
+var serviceLink = regexp.MustCompile(`_PORT$|_PORT_\d+_|_SERVICE_(HOST$|PORT_)`)
+
+// closest returns the setting whose variable differs from name by at most a slip of the hand, or else
+// the longest one to which name adds words.
 func closest(name string, known []Setting) (meant Setting, found bool) {
 	name = strings.ToUpper(name)
-	if strings.HasSuffix(name, "_PORT") { // Kubernetes sets these for a Service such as raftlock-client
+	if serviceLink.MatchString(name) {
 		return Setting{}, false
 	}
 	bare := strings.TrimSuffix(strings.TrimSuffix(name, "_FILE"), "_PATH")
@@ -51,6 +62,14 @@ func closest(name string, known []Setting) (meant Setting, found bool) {
 		}
 		if edits < least && (edits < 2 || len(s.Name) > 5) { // two edits make another word of a short one
 			meant, found, least = s, true, edits
+		}
+	}
+	if found {
+		return meant, true
+	}
+	for _, s := range known {
+		if strings.HasPrefix(name, s.Variable()+"_") && len(s.Name) > len(meant.Name) {
+			meant, found = s, true
 		}
 	}
 	return meant, found

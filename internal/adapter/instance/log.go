@@ -3,7 +3,11 @@ package instance
 import (
 	"context"
 	"log/slog"
+	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 const (
@@ -13,13 +17,28 @@ const (
 	warnInterval = time.Minute
 )
 
-// logged is what the log has said so far. It belongs to the goroutine of run.
+// logged is what the log has said so far. It belongs to the goroutine of run, except for unresolved.
 type logged struct {
 	leader string
 
 	waitsSince, warnedAt time.Time // of the present wait for a cluster
 	knewCluster          bool      // when that wait began
 	askedForInit         bool
+
+	unresolved atomic.Pointer[string] // why the last look-up of Join has failed; nil if it has not
+}
+
+// noteLookUp warns at once of a name in Join that does not resolve, unless the instance has a cluster.
+func (in *Instance) noteLookUp(err error) {
+	k := in.currentState()
+	if err == nil || in.hasLeader(&k) || in.life.Ctx.Err() != nil {
+		in.logged.unresolved.Store(nil)
+		return
+	}
+	why := input.Printable(strings.ReplaceAll(err.Error(), "\n", "; "), 1000)
+	if in.logged.unresolved.Swap(&why) == nil {
+		in.log.Warn("a name in Join does not resolve; if that lasts, check its spelling, and that DNS also lists instances that are not ready", "error", why)
+	}
 }
 
 // logChanges writes a line for each new leader, and warns of a wait that has lasted.

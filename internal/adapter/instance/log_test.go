@@ -1,12 +1,15 @@
 package instance
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,6 +103,38 @@ func TestLastingOutageWarns(t *testing.T) {
 		time.Sleep(outageGrace + warnInterval/2)
 		if log := book.take(); strings.Count(log, `WARN msg="no leader is reachable: the cluster may have lost its quorum"`) != 1 {
 			t.Errorf("want one warning:\n%s", log)
+		}
+	})
+}
+
+func TestMissingNameIsReportedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, book := newSite(t), new(logBook)
+		var exists atomic.Bool
+		in := s.start("a", book.attach, func(cfg *Config) {
+			cfg.Resolve = func(context.Context) ([]string, error) {
+				if exists.Load() {
+					return []string{"a:1"}, nil
+				}
+				return nil, &net.DNSError{Name: "billing", Err: "no such host", IsNotFound: true}
+			}
+		})
+		const cause = "lookup billing: no such host"
+		synctest.Wait()
+		if log := book.take(); !strings.Contains(log, `WARN msg="a name in Join does not resolve`) || !strings.Contains(log, cause) {
+			t.Errorf("the log at the start is:\n%s", log)
+		}
+		if why := in.NoMember("Acquire").Error(); !strings.Contains(why, cause) {
+			t.Errorf("a call fails with %q", why)
+		}
+		time.Sleep(30 * time.Second)
+		if log := book.take(); strings.Contains(log, "WARN") {
+			t.Errorf("the warning repeats:\n%s", log)
+		}
+		exists.Store(true)
+		time.Sleep(5 * time.Second)
+		if why := in.NoMember("Acquire").Error(); strings.Contains(why, "does not resolve") {
+			t.Errorf("after the name has appeared, a call fails with %q", why)
 		}
 	})
 }

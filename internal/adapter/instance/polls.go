@@ -62,6 +62,7 @@ func askAll(autopilot.Report) bool { return false }
 // refreshListed looks Join up, and returns its addresses. A failure keeps the earlier ones.
 func (in *Instance) refreshListed() []string {
 	addrs, err := in.resolve(in.life.Ctx)
+	in.noteLookUp(err)
 	addrs = slices.Sorted(slices.Values(addrs))
 	in.mu.Lock()
 	defer in.mu.Unlock()

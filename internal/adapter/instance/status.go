@@ -30,6 +30,14 @@ func (in *Instance) Role() string {
 
 // problem says why this instance has no cluster that serves, and what to do; "" if it has one.
 func (in *Instance) problem(k *knowledge) string {
+	why, unresolved := in.clusterProblem(k), in.logged.unresolved.Load()
+	if why == "" || unresolved == nil || strings.Contains(why, *unresolved) {
+		return why
+	}
+	return why + "; a name in Join does not resolve (" + *unresolved + ")"
+}
+
+func (in *Instance) clusterProblem(k *knowledge) string {
 	because := func(detail string) string {
 		if detail == "" {
 			return ""

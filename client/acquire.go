@@ -60,7 +60,7 @@ func (o *holdOptions) take(ctx context.Context, c RaftLockClient, begun time.Tim
 	if passed := a.clock.Now().Sub(begun); within == 0 || passed < within && !waitIsOver(err) { // the cluster ends a wait a little early, on purpose
 		within = passed
 	}
-	return nil, o.explain(ctx, naming(a.holder, err), within)
+	return nil, o.explain(ctx, c, naming(a.holder, err), within)
 }
 
 // run is the one loop around Acquire. ctx is caller, bounded by WithWait.
@@ -178,7 +178,7 @@ func endsSoon(ctx context.Context, own clock.Clock) bool {
 func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
 	err := o.persist(ctx, c, begun, call)
 	passed := clientenv.Clock(c).Now().Sub(begun)
-	return o.explain(ctx, err, min(passed, cmp.Or(o.req.WaitTimeout, passed)))
+	return o.explain(ctx, c, err, min(passed, cmp.Or(o.req.WaitTimeout, passed)))
 }
 
 // persist makes a call that must succeed before the work can start. With WithWait it

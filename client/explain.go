@@ -4,25 +4,35 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
 // notTakenError is why there is no lock, in words for people. For programs it is the
 // error around which it is.
 type notTakenError struct {
-	lock   string
-	within time.Duration
-	err    error
-	ended  error // of the caller's context, at that time
+	lock    string
+	within  time.Duration
+	err     error
+	ended   error  // of the caller's context, at that time
+	problem string // why the client's instance had no cluster then
 }
 
 // explain says which lock was not acquired, in what time, and why. The words are made only on
 // demand, because most errors of an overload are never printed.
-func (o *holdOptions) explain(ctx context.Context, err error, within time.Duration) error {
+func (o *holdOptions) explain(ctx context.Context, c RaftLockClient, err error, within time.Duration) error {
 	if err == nil {
 		return nil
 	}
-	return &notTakenError{o.req.LockID, within, err, ctx.Err()}
+	e := &notTakenError{lock: o.req.LockID, within: within, err: err, ended: ctx.Err()}
+	end := endOfWait(e.ended, err)
+	unserved := end == waitUnserved || end == waitFailed && isTransient(err)
+	if unserved && !errors.Is(err, ErrOverloaded) {
+		e.problem = clientenv.Problem(c)
+	}
+	return e
 }
 
 // waitEnd is how a wait has ended without the lock.
@@ -64,7 +74,11 @@ func (e *notTakenError) Error() string {
 	if end == waitBusy || end == waitUnserved {
 		text += fmt.Sprintf(" within %v", max(e.within, 0).Round(time.Millisecond)) // the deadline may have passed before the call
 	}
-	return text + ": " + end.reason(e.err)
+	reason := end.reason(e.err)
+	if !strings.Contains(reason, e.problem) {
+		reason += ": " + e.problem
+	}
+	return text + ": " + reason
 }
 
 func (end waitEnd) reason(err error) string {

@@ -45,7 +45,7 @@ func TestErrorTellsHowAWaitEnded(t *testing.T) {
 		{"cancel", false, false, 300 * time.Millisecond, cancelled, []error{context.Canceled, client.ErrUnavailable, client.ErrOutcomeUnknown}},
 		{"cancel after the answer", false, true, 2900 * time.Millisecond, cancelled, []error{context.Canceled, client.ErrTimeout}},
 		{"deadline", false, true, never, `within 3s: held by \S+$`, []error{context.DeadlineExceeded, client.ErrTimeout}},
-		{"deadline in an outage", true, false, never, `within 3s: (no answer from the cluster|the cluster has no leader)$`, []error{context.DeadlineExceeded, client.ErrTimeout}},
+		{"deadline in an outage", true, false, never, `within 3s: (no answer from the cluster|the cluster has no leader)(: no leader .*)?$`, []error{context.DeadlineExceeded, client.ErrTimeout}},
 		{"cancel in an outage", true, false, time.Second, cancelled, []error{context.Canceled, client.ErrUnavailable}},
 	}
 	for name, follower := range followers {

@@ -17,6 +17,12 @@ func (c hostClient) isMember() bool {
 	return c.in.life.Ctx.Err() == nil && c.in.currentState().seat.serves()
 }
 
+// ClusterProblem is for package clientenv.
+func (c hostClient) ClusterProblem() string {
+	k := c.in.currentState()
+	return c.in.problem(&k)
+}
+
 func (c hostClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	if req != nil && c.isMember() {
 		return nodeBackend{in: c.in}.GetStatus(ctx, req)

@@ -44,6 +44,16 @@ func Instance(client any) string {
 	return ""
 }
 
+// Problem returns why the instance to which a client belongs has no cluster that serves, or "".
+func Problem(client any) string {
+	for layer := range layers(client) {
+		if c, ok := layer.(interface{ ClusterProblem() string }); ok {
+			return c.ClusterProblem()
+		}
+	}
+	return ""
+}
+
 // Logger returns the logger of client, or else that of reached, or else one that discards. It names the process in each record.
 // reached is the client of this module that a call through client has reached, or nil.
 func Logger(client, reached any) *slog.Logger {

@@ -71,9 +71,9 @@ type Config struct {
 	DialOptions []grpc.DialOption
 
 	// Logger receives problems that no call returns: outages while Lead or Hold waits, lost locks,
-	// and failures of jobs and groups. It also reports TLSFiles that were renewed, are invalid, or
-	// expire soon. Each record has the attribute "process", with the host name. If Logger is nil,
-	// nothing is logged.
+	// and failures of jobs and groups. It also reports whose lock Lead or a job waits for, and TLSFiles
+	// that were renewed, are invalid, or expire soon. Each record has the attribute "process", with
+	// the host name. If Logger is nil, nothing is logged.
 	Logger *slog.Logger
 
 	// TLSFiles secures the connections with certificate files, which are reloaded when they change.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -17,6 +19,8 @@ import (
 const (
 	// logInterval is the least time between two warnings of one call.
 	logInterval = time.Minute
+	// holderNamedAfter is how long Lead waits for its lock before it logs who holds it.
+	holderNamedAfter = time.Second
 )
 
 // Lead calls fn on one instance at a time. Call it with the same name on all instances:
@@ -31,6 +35,8 @@ const (
 //   - If fn returns while the lock is held, Lead releases it and returns fn's error.
 //   - If the lock is lost, Lead discards fn's result and queues again.
 //   - If ctx ends while Lead waits, the error wraps ctx.Err() and the last failure.
+//   - After a second in the queue, Lead logs once who holds the lock, and when that grant expires.
+//     That needs a Config.Logger that takes the level Info, and the right to look at the lock.
 //   - If the cluster is unreachable, Lead retries until ctx ends. It logs a warning to
 //     Config.Logger at most once a minute.
 //   - Lead returns on a permanent error: [ErrClientClosed], [ErrInvalidTTL], [ErrInvalidArgument],
@@ -98,14 +104,16 @@ type candidate struct {
 	log     *clientenv.Log
 	clock   clock.Clock
 	notice  callctx.CloseNotice
-	failure error     // the last one
-	warned  time.Time // when the last warning was logged
+	wait    atomic.Pointer[callctx.Waiter] // the last Acquire
+	failure error                          // the last one
+	warned  time.Time                      // when the last warning was logged
 }
 
 // await waits for the lock until ctx ends, or until an error would repeat.
 func (c *candidate) await(ctx context.Context) (*Held, error) {
+	defer c.watchHolder(ctx)()
 	for failures := 0; ctx.Err() == nil; failures++ {
-		call := callctx.Options{EndOnClose: true, Notice: &c.notice}.In(ctx)
+		call := callctx.Options{EndOnClose: true, Notice: &c.notice, OnWait: func(w callctx.Waiter) { c.wait.Store(&w) }}.In(ctx)
 		h, err := c.options.hold(call, ctx, c.client, c.clock.Now(), nil)
 		if err == nil || isPermanent(err) {
 			return h, err
@@ -125,6 +133,44 @@ func (c *candidate) await(ctx context.Context) (*Held, error) {
 		return nil, c.failure
 	}
 	return nil, fmt.Errorf("%w; the last failure was: %w", ctx.Err(), c.failure)
+}
+
+// watchHolder logs who holds the lock, if the wait lasts. There may be no cluster or no holder yet,
+// so it asks at growing intervals.
+func (c *candidate) watchHolder(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for pause := holderNamedAfter; ; pause = min(2*pause, logInterval) {
+			if c.clock.Sleep(ctx, pause); ctx.Err() != nil || c.nameHolder(ctx) {
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
+}
+
+// nameHolder reports whether there is no need to ask again.
+func (c *candidate) nameHolder(ctx context.Context) (done bool) {
+	wait, name := c.wait.Load(), c.options.req.LockID
+	if wait == nil {
+		return false
+	}
+	if !c.log.WantsHolder(ctx, name) {
+		return true
+	}
+	question, cancel := context.WithCancel(callctx.Options{}.In(context.WithoutCancel(wait.Call)))
+	defer cancel()
+	defer context.AfterFunc(ctx, cancel)()
+	holder, expires, err := wait.Holder(question)
+	if holder == "" {
+		return isPermanent(err)
+	}
+	c.log.TellHolder(ctx, name, wait.Lock, holder, expires)
+	return true
 }
 
 func (c *candidate) warn(ctx context.Context, err error) {

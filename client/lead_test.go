@@ -453,3 +453,32 @@ func TestLeadLogsThroughEachKindOfClient(t *testing.T) {
 		wrappers.WantRecord(t, log, "lock=a", "rate limited")
 	})
 }
+
+// withoutLooks is a wrapper that implements only what Lead needs.
+type withoutLooks struct{ client.RaftLockClient }
+
+func (withoutLooks) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	panic("not implemented")
+}
+
+func TestLeadLogsOnceWhoseLockItWaitsFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithGRPC())
+		var log testlog.Buffer
+		cfg := c.ClientConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		held, err := client.Hold(t.Context(), c.Client(), "a", client.WithClientID("predecessor"))
+		equal(t, "the error of Hold", err, nil)
+		in := startLead(t, withoutLooks{c.Dial(cfg)})
+		in.waits(2 * time.Second)
+		wrappers.WantRecord(t, &log, "level=INFO", "lock=a", "holder=predecessor", "expires="+held.Lock().ExpiresAt.Format("2006-01-02T15:04:"))
+		log.Drain()
+		in.waits(5 * time.Minute)
+		equal(t, "the error of Release", held.Release(t.Context()), nil)
+		term := in.works()
+		time.Sleep(time.Minute)
+		term.result <- nil
+		equal(t, "the result", in.returns(), nil)
+		equal(t, "the later log", log.String(), "")
+	})
+}

@@ -47,6 +47,9 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 	if opts.OnAcquire != nil {
 		opts.OnAcquire()
 	}
+	if opts.OnWait != nil {
+		opts.OnWait(c.waitFor(ctx, req.LockID))
+	}
 	call := withdrawal.Call{
 		Key:     withdrawal.Key{Lock: req.LockID, Client: req.ClientID, Request: req.RequestID},
 		Attempt: req.Attempt, Context: ctx, Request: opts.Request, Source: opts.Source, Asker: opts.Asker,
@@ -120,6 +123,16 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 	}, answer)
 	detail, err := refusalOf("Release", f)
 	return &ReleaseResult{Released: err == nil, WaiterPromoted: err == nil && answer.Promoted, Error: detail}, err
+}
+
+func (c *remote) waitFor(call context.Context, lock string) callctx.Waiter {
+	return callctx.Waiter{Call: call, Lock: lock, Holder: func(ctx context.Context) (string, time.Time, error) {
+		info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: lock})
+		if err != nil || info.WaiterCount == 0 {
+			return "", time.Time{}, err
+		}
+		return info.OwnerID, info.ExpiresAt, nil
+	}}
 }
 
 func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {

@@ -64,6 +64,7 @@ func (j *job) awaitRunner(ctx context.Context) error {
 	if res == nil || len(res.Locks) == 0 || res.Locks[0].OwnerID == "" || res.Locks[0].Metadata[input.LeadKey] == "" {
 		return j.queue(ctx)
 	}
+	j.log.TellHolder(ctx, j.name, j.name, res.Locks[0].OwnerID, res.Locks[0].ExpiresAt)
 	select {
 	case j.group.watches <- struct{}{}:
 		defer func() { <-j.group.watches }()

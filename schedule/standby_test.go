@@ -2,11 +2,14 @@ package schedule
 
 import (
 	"context"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -89,6 +92,42 @@ func TestJobNeedsNoLookAtItsOwnLock(t *testing.T) {
 			f.wantRuns(time.Hour+5*time.Second, "01:00")
 			stop()
 			f.wantRuns(2*time.Hour+time.Second, "01:00 01:00 02:00")
+		})
+	}
+}
+
+type withLogger struct {
+	*testcluster.Client
+	log *slog.Logger
+}
+
+func (c withLogger) Logger() *slog.Logger { return c.log }
+
+func TestJobLogsOnceWhoseLockItWaitsFor(t *testing.T) {
+	for name, occupy := range map[string]func(*fixture){
+		"a run": func(f *fixture) {
+			f.start(f.Client(), "* * * * *", lasting(40*time.Second), WithLock(client.WithClientID("other")))
+			sleepTo(70 * time.Second)
+		},
+		"the queue": func(f *fixture) {
+			go func() {
+				for ctx := f.Context(); ctx.Err() == nil; {
+					_ = client.Do(ctx, f.Client(), "report", func(ctx context.Context, _ int64) error { return lasting(70 * time.Second)(ctx) }, client.WithClientID("other"))
+				}
+			}()
+			sleepTo(10 * time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, func(f *fixture) {
+				var log testlog.Buffer
+				occupy(f)
+				f.start(withLogger{f.Client(), slog.New(slog.NewTextHandler(&log, nil))}, "* * * * *", nil)
+				sleepTo(10 * time.Minute)
+				if text := log.String(); strings.Count(text, "waiting for a lock") != 1 || !strings.Contains(text, "holder=other expires=") {
+					f.Errorf("want one line about the holder:\n%s", text)
+				}
+			})
 		})
 	}
 }

@@ -37,6 +37,9 @@ type Options struct {
 
 	// OnAcquire hears that an Acquire has reached a client of this module. It must not block.
 	OnAcquire func()
+	// OnWait hears the same, and gets a way to ask who holds the lock. That bypasses the user's wrapper,
+	// which may rename locks, or lack GetLockInfo. It must not block.
+	OnWait func(Waiter)
 	// OnAdmitted hears that an Acquire has passed the gate, or needs no place there. It must not block.
 	OnAdmitted func(Load)
 	// Hedge starts a second Renew at an endpoint, and must not block. It gets each endpoint at which an
@@ -47,6 +50,14 @@ type Options struct {
 	Only Endpoint
 
 	Notice *CloseNotice
+}
+
+// Waiter is an Acquire as it has reached a client of this module.
+type Waiter struct {
+	Call context.Context // has the caller's credentials
+	Lock string
+	// Holder returns "" if the lock is free, or if nobody waits for it.
+	Holder func(context.Context) (clientID string, expires time.Time, err error)
 }
 
 // Endpoint is one member as a client over the network knows it. It is comparable.

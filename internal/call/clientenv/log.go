@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync/atomic"
+	"time"
 )
 
 // Log finds the logger for a long-running call, such as a scheduled job, behind any wrapper.
@@ -12,6 +13,7 @@ type Log struct {
 	client  any
 	outer   *Log // of the call that this one is a part of; may be nil
 	reached atomic.Pointer[any]
+	awaited atomic.Pointer[string] // the name of the call or part that has logged a holder
 }
 
 type logKey struct{}
@@ -37,4 +39,26 @@ func (l *Log) Logger() *slog.Logger {
 		return Logger(l.client, *reached)
 	}
 	return Logger(l.client, nil)
+}
+
+// WantsHolder reports whether TellHolder would write a record.
+func (l *Log) WantsHolder(ctx context.Context, name string) bool {
+	for call := l; call != nil; call = call.outer {
+		if awaited := call.awaited.Load(); awaited != nil && *awaited == name {
+			return false
+		}
+	}
+	return l.Logger().Enabled(ctx, slog.LevelInfo)
+}
+
+// TellHolder logs whose lock the call with that name waits for. It does so once, also for the calls
+// that this one is a part of, because a job waits at many of its runs.
+func (l *Log) TellHolder(ctx context.Context, name, lock, holder string, expires time.Time) {
+	if !l.WantsHolder(ctx, name) {
+		return
+	}
+	for call := l; call != nil; call = call.outer {
+		call.awaited.Store(&name)
+	}
+	l.Logger().InfoContext(ctx, "waiting for a lock, until its holder releases it or lets it expire", "lock", lock, "holder", holder, "expires", expires)
 }

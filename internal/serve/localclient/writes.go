@@ -25,6 +25,9 @@ func (c *Backend) Acquire(ctx context.Context, by backend.Caller, req *client.Ac
 	if opts.OnAcquire != nil {
 		opts.OnAcquire()
 	}
+	if opts.OnWait != nil && req != nil {
+		opts.OnWait(c.waitFor(ctx, by, req.LockID))
+	}
 	if opts.EndOnClose {
 		c.notifyOfClose(ctx)
 		var cancel context.CancelFunc
@@ -105,6 +108,16 @@ func (c *Backend) Release(ctx context.Context, by backend.Caller, req *client.Re
 		c.member.noteForced(p.cmd, by, req.Reason)
 	}
 	return &client.ReleaseResult{Released: true, WaiterPromoted: p.answered.Reply.Result.Promoted}, nil
+}
+
+func (c *Backend) waitFor(call context.Context, by backend.Caller, lock string) callctx.Waiter {
+	return callctx.Waiter{Call: call, Lock: lock, Holder: func(ctx context.Context) (string, time.Time, error) {
+		info, err := c.GetLockInfo(ctx, by, &client.GetLockInfoRequest{LockID: lock})
+		if err != nil || info.WaiterCount == 0 {
+			return "", time.Time{}, err
+		}
+		return info.OwnerID, info.ExpiresAt, nil
+	}}
 }
 
 func (c *Backend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {

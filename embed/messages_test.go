@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/raftlock/raftlock"
@@ -39,8 +40,8 @@ func TestFailuresSayCauseAndCure(t *testing.T) {
 		{"truncated snapshot", damaged("snapshots/*.snap", cut), nil, "snapshot is truncated", restore},
 		{"damaged identity", damaged("member.json", cut), raftlock.ErrCorrupt, "member.json", restore},
 		{"newer format", damaged("snapshots/*.snap", renumber), raftlock.ErrUnknownFormat, "version 99", "run the newer version"},
-		{"file as directory", fileAsDirectory(false), nil, "not a directory", "the path must lead to a directory"},
-		{"file as directory with Join", fileAsDirectory(true), nil, "not a directory", "the path must lead to a directory"},
+		{"file as directory", fileAsDirectory(false), nil, syscall.ENOTDIR.Error(), "the path must lead to a directory"},
+		{"file as directory with Join", fileAsDirectory(true), nil, syscall.ENOTDIR.Error(), "the path must lead to a directory"},
 		{"unwritable directory", unwritableDirectory, fs.ErrPermission, "permission denied", "read and write access"},
 		{"directory in use", reopened(true, "n1"), raftlock.ErrLocked, "data directory is in use", "stop the member that uses it"},
 		{"another member's directory", reopened(false, "n2"), raftlock.ErrWrongCluster, `belongs to member "n1"`, "correct the names"},

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -109,7 +110,9 @@ func TestEndpoints(t *testing.T) {
 	}
 	_, err := c.Acquire(within(t), &client.AcquireRequest{LockID: "ours", ClientID: "c"})
 	t.Logf("another cluster: %v", err)
-	if !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), other.ports["n1"]) || !strings.Contains(err.Error(), "cluster") {
+	// Under Wine, a socket of a killed process can stay open and silent.
+	failed := errors.Is(err, client.ErrUnavailable) || runtime.GOOS == "windows" && errors.Is(err, client.ErrTimeout)
+	if !failed || !strings.Contains(err.Error(), other.ports["n1"]) || !strings.Contains(err.Error(), "cluster") {
 		t.Errorf("the other cluster is answered with %v", err)
 	}
 }

@@ -3,6 +3,7 @@ package lockservice_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -40,6 +41,7 @@ func signed(t *testing.T, c *testcluster.Cluster, header metadata.MD) {
 
 // Every call works at every member.
 func TestEveryCall(t *testing.T) {
+	clockTick := map[string]time.Duration{"windows": 16 * time.Millisecond}[runtime.GOOS]
 	c := testcluster.New(t, 3)
 	for i := range 3 {
 		d := openDesk(t, at(c, i))
@@ -61,7 +63,8 @@ func TestEveryCall(t *testing.T) {
 		if left <= 59*time.Minute || left > time.Hour {
 			t.Errorf("an hour's lock has %v left", left)
 		}
-		if off := time.Until(l.GetExpiresAt().AsTime()) - left; off > 0 || off < -time.Minute {
+		// On Windows, no time may seem to have passed, and the wall clock and the monotonic one tick apart.
+		if off := time.Until(l.GetExpiresAt().AsTime()) - left; off > clockTick || off < -time.Minute {
 			t.Errorf("expires_at is %v off what is left", off)
 		}
 

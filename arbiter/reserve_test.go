@@ -222,3 +222,19 @@ func TestReservedConnectionEndsWithItsLifetime(t *testing.T) {
 		}
 	})
 }
+
+// The statistics of a sql.DB in front of pgxpool show neither idle connections nor the other users.
+func TestConnectionStaysReservedIfThePoolKeepsNoIdleOnes(t *testing.T) {
+	withService(t, 4, func(t *testing.T, s *service) {
+		s.pool.SetMaxIdleConns(0)
+		must(t, s.swap())
+		reserved := s.last.Load()
+		must(t, s.swap())
+		if s.last.Load() != reserved {
+			t.Error("the store has given its connection away")
+		}
+	})
+}
+
+// Prepare lets a query fail, where the embedded nil would panic.
+func (c *connection) Prepare(string) (driver.Stmt, error) { return nil, errors.ErrUnsupported }

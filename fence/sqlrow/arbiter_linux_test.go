@@ -36,6 +36,11 @@ func TestArbiterOnPostgreSQL(t *testing.T) {
 		checkArbiter(t, database{dialect: d.dialect, driver: "pgx", source: source + " default_query_exec_mode=exec"})
 		checkArbiter(t, database{dialect: d.dialect, driver: "postgres", source: source + " binary_parameters=yes"})
 	})
+	t.Run("schemas", func(t *testing.T) { checkArbiterSchemasOnPostgreSQL(t, d) })
+	t.Run("connections", func(t *testing.T) {
+		checkArbiterConnections(t, d)
+		execAll(t, admin, "DROP TABLE raftlock_arbiter")
+	})
 	t.Run("rights", func(t *testing.T) {
 		execAll(t, admin, "CREATE USER app", "REVOKE CREATE ON SCHEMA public FROM PUBLIC")
 		checkArbiterRights(t, d, admin, connect(t, d.driver, d.source+" user=app"))
@@ -60,6 +65,7 @@ func TestArbiterOnMariaDB(t *testing.T) {
 	admin := connect(t, d.driver, d.source)
 	checkArbiter(t, d)
 	t.Run("OpenSQL", func(t *testing.T) { checkOpenSQL(t, d.driver, d.source) })
+	t.Run("schemas", func(t *testing.T) { checkArbiterSchemasOnMySQL(t, d.source) })
 	t.Run("without autocommit, serializable by default", func(t *testing.T) {
 		source := d.source + "?autocommit=0&clientFoundRows=true&interpolateParams=true&tx_isolation='SERIALIZABLE'"
 		arbiterConforms(t, d, connect(t, d.driver, source))

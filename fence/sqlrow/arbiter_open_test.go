@@ -6,14 +6,21 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	_ "github.com/uptrace/bun/driver/pgdriver"
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 func TestOpenSQLOnSQLite(t *testing.T) {
@@ -49,8 +56,33 @@ func TestOpenSQLHidesThePassword(t *testing.T) {
 			if err == nil || strings.Contains(text, "Hunter") || strings.Contains(text, "Two") || strings.Contains(text, "app:") {
 				t.Errorf("%s with %s: %s", driver, source, text)
 			}
-			t.Log(err)
 		}
+	}
+}
+
+// A member with a logger of the default level explains its arbiter's name, and a wait.
+func TestMemberLogsWhatItsOperatorNeeds(t *testing.T) {
+	t.Parallel()
+	var log testlog.Buffer
+	member, err := embed.Open(embed.Config{
+		Join: []string{testport.Reserve(t)}, DataDir: t.TempDir(), Ephemeral: true, LeaveTimeout: time.Millisecond, ArbiterGrace: 10 * time.Second,
+		Arbiter: arbiter.SQL(connect(t, "sqlite", sqliteFile(t)), fence.SQLite, "billing\r"), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	must(t, err)
+	defer member.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	held, err := client.Hold(ctx, member.Client(), "outbox", client.WithClientID("predecessor"), client.WithWait(patience))
+	must(t, err)
+	go func() {
+		for !strings.Contains(log.String(), "holder=predecessor") && ctx.Err() == nil {
+			time.Sleep(20 * time.Millisecond)
+		}
+		_ = held.Release(ctx)
+	}()
+	must(t, client.Lead(ctx, member.Client(), "outbox", func(context.Context, int64) error { return nil }))
+	if !strings.Contains(log.String(), "has control characters or outer spaces") {
+		t.Errorf("no warning about the name:\n%s", &log)
 	}
 }
 

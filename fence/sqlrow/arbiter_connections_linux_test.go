@@ -3,6 +3,7 @@ package sqlrow_test
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -65,7 +66,9 @@ func wantTimeout(t *testing.T, store arbiter.Store) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	_, _, err := store.Load(ctx)
-	wantErr(t, err, context.DeadlineExceeded)
+	if !errors.Is(err, os.ErrDeadlineExceeded) { // bun's driver puts the deadline on its socket
+		wantErr(t, err, context.DeadlineExceeded)
+	}
 }
 
 // checkArbiterFailover wants each silence to fail a call, and the first call after it to succeed.

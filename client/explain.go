@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/clientenv"
+	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // notTakenError is why there is no lock, in words for people. For programs it is the
@@ -74,11 +75,27 @@ func (e *notTakenError) Error() string {
 	if end == waitBusy || end == waitUnserved {
 		text += fmt.Sprintf(" within %v", max(e.within, 0).Round(time.Millisecond)) // the deadline may have passed before the call
 	}
-	reason := end.reason(e.err)
-	if !strings.Contains(reason, e.problem) {
-		reason += ": " + e.problem
+	reason, problem := end.reason(e.err), e.problem
+	if problem == "" && reason == noAnswer {
+		problem = lastRefusal(e.err)
+	}
+	if !strings.Contains(reason, problem) {
+		reason += ": " + problem
 	}
 	return text + ": " + reason
+}
+
+const noAnswer = "no answer from the cluster"
+
+// lastRefusal returns why the endpoints did not take a call before its deadline, or "".
+func lastRefusal(err error) string {
+	for e, ok := errors.AsType[*ClientError](err); ok; e, ok = errors.AsType[*ClientError](e.Err) {
+		why, explained := strings.CutPrefix(reasonOf(e), ErrUnavailable.Error()+": ")
+		if explained && outcomeOf(e) == failure.OutcomeNotProposed {
+			return strings.TrimSuffix(strings.TrimSuffix(why, context.DeadlineExceeded.Error()), ": ")
+		}
+	}
+	return ""
 }
 
 func (end waitEnd) reason(err error) string {
@@ -103,7 +120,7 @@ func (end waitEnd) reason(err error) string {
 	case end == waitUnserved && errors.Is(err, ErrLeaderUnavailable):
 		return "the cluster has no leader"
 	case end == waitUnserved:
-		return "no answer from the cluster"
+		return noAnswer
 	}
 	return reasonOf(err)
 }

@@ -3,7 +3,9 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,4 +74,15 @@ func TestErrorTellsHowAWaitEnded(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestErrorOfARemoteClientTellsWhyItWasRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithGRPC())
+		c.Crash(0)
+		_, err := client.Hold(t.Context(), c.Dial(c.ClientConfig()), "a", client.WithWait(2*time.Second))
+		if want := "no answer from the cluster: " + c.ClientConfig().Endpoints[0] + ": "; !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	})
 }

@@ -152,14 +152,19 @@ func fakeAccount(_ *testing.T, s *testcluster.Scenario) {
 }
 
 var benchmarkedStores = map[string]scenarioFunc{
-	"fake":   fakeAccount,
-	"SQLite": mistakes["read_lock"].scenario("", false),
-	"fenced": mistakes["no_token"].scenario("", false),
+	"fake":    fakeAccount,
+	"SQLite":  mistakes["read_lock"].scenario("", false),
+	"fenced":  mistakes["no_token"].scenario("", false),
+	"checked": mistakes["no_token"].scenario("", false),
 }
 
 func TestExploreBenchmarkChild(t *testing.T) {
+	opts := []testcluster.ExploreOption{testcluster.WithSeeds(1, *exploreSeeds)}
+	if *childServer == "checked" {
+		opts = append(opts, testcluster.CheckLocks())
+	}
 	if *childSeed != 0 {
-		testcluster.Explore(t, benchmarkedStores[*childServer], testcluster.WithSeeds(1, *exploreSeeds))
+		testcluster.Explore(t, benchmarkedStores[*childServer], opts...)
 	}
 }
 
@@ -176,4 +181,5 @@ func BenchmarkExplore(b *testing.B) {
 	b.ReportMetric(took["fake"]/float64(b.N**exploreSeeds), "s/seed")
 	b.ReportMetric(took["SQLite"]/took["fake"], "SQLite/fake")
 	b.ReportMetric(took["fenced"]/took["fake"], "fenced/fake")
+	b.ReportMetric(took["checked"]/took["fenced"], "checked/fenced")
 }

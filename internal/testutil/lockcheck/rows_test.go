@@ -13,7 +13,8 @@ import (
 )
 
 // work runs a script as one process. Its lines are SQL, or one of "lock a", "share a", "release",
-// "sleep" and "forget". A line with "none: " in front returns and changes no row.
+// "sleep" and "forget". A line with "none: " in front returns and changes no row. One with
+// "fence: " is a library's.
 func work(rows *lockcheck.Rows, process, script string) error {
 	session := rows.NewSession()
 	session.RepeatableRead = lockcheck.Snapshot
@@ -32,7 +33,8 @@ func work(rows *lockcheck.Rows, process, script string) error {
 			rows.Forget(process)
 		default:
 			text, none := strings.CutPrefix(line, "none: ")
-			st := lockcheck.Statement{SQL: text, Rows: 1, Args: []driver.NamedValue{{Value: new(5)}, {Name: "id", Value: sql.NullInt32{Int32: 7, Valid: true}}}}
+			text, foreign := strings.CutPrefix(text, "fence: ")
+			st := lockcheck.Statement{SQL: text, Foreign: foreign, Rows: 1, Args: []driver.NamedValue{{Value: new(5)}, {Name: "id", Value: sql.NullInt32{Int32: 7, Valid: true}}}}
 			if none {
 				st.Rows = 0
 			}
@@ -75,6 +77,10 @@ const (
 	number = "SELECT coalesce(max(n), 0) + 1 FROM t WHERE owner = 'ada'|INSERT INTO t (owner, n) VALUES ('ada', $1)"
 )
 
+func stage(lock, from, to string) string {
+	return fmt.Sprintf("lock %s|SELECT * FROM t WHERE state = '%s'|UPDATE t SET state = '%s', n = 1 WHERE id = 7", lock, from, to)
+}
+
 func TestRowsFindsMistakes(t *testing.T) {
 	for told, scripts := range map[string][]string{
 		`n of t where id = "7" is read and then overwritten`:     {"lock a|" + inTx, "lock b|" + inTx},
@@ -84,6 +90,7 @@ func TestRowsFindsMistakes(t *testing.T) {
 		"which is released before the commit":                    {"lock a|BEGIN|" + getSet + "|release|COMMIT"},
 		"which is taken after the read":                          {get + "|lock a|" + set},
 		"p2 changes it at line1":                                 {"lock a|" + inTx, add},
+		`under "sweeper"`:                                        {stage("a", "new", "paid"), stage("b", "paid", "new"), stage("sweeper", "new", "gone")},
 		`the rows of t where owner = "ada" are read`:             {"lock a|" + number, "lock b|" + number},
 	} {
 		if err := inTurn(lockcheck.NewRows(nil), scripts); err == nil || !strings.Contains(err.Error(), told) {
@@ -108,6 +115,8 @@ func TestRowsUnderstandsStatements(t *testing.T) {
 		"row lock too late":  "BEGIN|" + get + "|SELECT id FROM t WHERE id = 7 FOR UPDATE|" + set + "|COMMIT",
 		"row lock has ended": get + " FOR UPDATE|BEGIN|" + set + "|COMMIT",
 		"slow transaction":   "BEGIN|" + get + "|sleep|" + set + "|COMMIT",
+		"slow work":          "lock b|" + get + "|sleep|" + set,
+		"lock of a library":  "fence: BEGIN|fence: SELECT pg_advisory_xact_lock(1)|" + getSet + "|fence: COMMIT",
 		"savepoint":          "BEGIN|" + getSet + "|ROLLBACK TO s|CLOSE c; COMMIT",
 		"advisory unlock":    "SELECT pg_advisory_lock(1)|SELECT pg_advisory_unlock(1)|" + getSet,
 	} {
@@ -118,9 +127,6 @@ func TestRowsUnderstandsStatements(t *testing.T) {
 }
 
 func TestRowsPassesCorrectCode(t *testing.T) {
-	stage := func(from, to string) string {
-		return fmt.Sprintf("lock %s|SELECT * FROM t WHERE state = '%[1]s'|UPDATE t SET state = '%s', n = 1 WHERE id = 7", from, to)
-	}
 	const parent = "BEGIN|SELECT 1 FROM owners WHERE id = 1 FOR UPDATE|"
 	for name, scripts := range map[string][]string{
 		"one lock":              {"lock a|" + inTx},
@@ -143,14 +149,14 @@ func TestRowsPassesCorrectCode(t *testing.T) {
 		"xmin":                  {getSet + " AND xmin = 3"},
 		"compare and swap":      {getSet + " AND n = 4"},
 		"claim, then finish":    {get + "|" + set + " AND n IS NULL|" + set},
-		"FOR UPDATE":            {"BEGIN|SELECT n FROM t FOR UPDATE SKIP LOCKED|" + set + "|COMMIT"},
+		"FOR UPDATE":            {"BEGIN|SELECT n FROM t FOR UPDATE SKIP LOCKED|" + set + "|COMMIT", add},
 		"row lock by UPDATE":    {"BEGIN|UPDATE t SET m = m WHERE id = 7|" + getSet + "|COMMIT", add},
 		"lock of a parent row":  {parent + getSet + "|COMMIT", parent + add + "|COMMIT", parent + getSet + "|COMMIT"},
 		"advisory lock":         {"BEGIN|SELECT pg_advisory_xact_lock(1)|" + getSet + "|COMMIT"},
 		"session lock":          {"SELECT GET_LOCK('a', 10)|" + getSet},
 		"serializable":          {"BEGIN Serializable|" + getSet + "|COMMIT"},
 		"SET TRANSACTION":       {"BEGIN|SET TRANSACTION ISOLATION LEVEL REPEATABLE READ|" + getSet + "|COMMIT"},
-		"pipeline":              {stage("new", "paid"), stage("paid", "new"), stage("new", "paid")},
+		"pipeline":              {stage("a", "new", "paid"), stage("b", "paid", "new"), stage("a", "new", "paid")},
 		"timestamp":             {"SELECT * FROM t|UPDATE t SET updated_at = $1 WHERE id = 7"},
 		"unknown rows":          {get + "|UPDATE t SET n = 1 WHERE m < 3|" + get + "|UPDATE t SET n = 1 WHERE m = 1 AND id IN (1, 2)"},
 		"exempt":                {"SELECT n FROM audit|UPDATE audit SET n = 1"},

@@ -52,22 +52,32 @@ func (s *Scenario) newCheckedSession(driverName, dataSource string) *lockcheck.S
 }
 
 func (s *Scenario) checkStatements(session *lockcheck.Session, at step, done []lockcheck.Statement) {
+	var by lockcheck.Caller
+	if !at.site.minor && at.sql != "" { // no other step reads or writes for the service
+		by = s.callerOf(at)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, st := range done {
+		st.Foreign = at.site.minor
+		s.failCheck(at.process, session.Run(st, by))
+	}
+	s.covered.compared = s.covered.compared || s.rows.Checked()
+}
+
+// callerOf is slow, because the goroutine's number comes with a stack trace.
+func (s *Scenario) callerOf(at step) lockcheck.Caller {
 	by := lockcheck.Caller{Process: at.process.name, Goroutine: ownGoroutine(), Site: at.site.place(), Now: time.Now()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	by.Held = checkedOf(at.process.held)
 	by.Own = checkedOf(at.under)
 	for _, g := range at.process.held {
 		if g.goroutine == by.Goroutine && slices.Contains(at.grants, g) {
 			by.Own = append(by.Own, g.checked)
 		}
 	}
-	by.Held = append(by.Held, by.Own...)
-	for _, st := range done {
-		st.Foreign = at.site.minor
-		s.failCheck(at.process, session.Run(st, by))
-	}
-	s.covered.compared = s.covered.compared || s.rows.Checked()
+	by.Held = append(checkedOf(at.process.held), by.Own...)
+	return by
 }
 
 func checkedOf(grants []*lockGrant) (all []*lockcheck.Grant) {
@@ -113,7 +123,6 @@ func (s *Scenario) checkRelease(p *Process, req *client.ReleaseRequest) {
 	if s.rows == nil {
 		return
 	}
-	goroutine := ownGoroutine()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	released := p.grants[req.Version]
@@ -124,7 +133,7 @@ func (s *Scenario) checkRelease(p *Process, req *client.ReleaseRequest) {
 	p.held = slices.DeleteFunc(p.held, func(g *lockGrant) bool {
 		return g.token == req.Version || g.LockID == req.LockID && g.expires.Before(time.Now())
 	})
-	if released.goroutine == goroutine {
+	if released.nestings != nil && released.goroutine == ownGoroutine() {
 		for _, n := range released.nestings {
 			s.failCheck(p, s.order.Add(n))
 		}

@@ -25,7 +25,7 @@ const Begin, Exec, Query, Commit = "Begin", "Exec", "Query", "Commit"
 // Operation is a request to the database.
 type Operation struct {
 	Name string
-	SQL  string // empty for Begin and Commit
+	SQL  string // empty for Begin, and for a Commit without other statements
 	// Commits is true for Commit, and for a statement outside a transaction that is no SELECT.
 	Commits bool
 }

@@ -170,7 +170,7 @@ func operationOf(statements []lockcheck.Statement, inTx bool) (op Operation, isS
 	case begins.MatchString(text):
 		return Operation{Name: Begin}, true
 	case commits.MatchString(text):
-		return Operation{Name: Commit, Commits: true}, true
+		return Operation{Name: Commit, SQL: strings.TrimSpace(commits.ReplaceAllString(text, "")), Commits: true}, true
 	case slices.ContainsFunc(texts, isWrite):
 		return Operation{Name: Exec, SQL: text, Commits: !inTx}, true
 	}

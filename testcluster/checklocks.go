@@ -52,12 +52,12 @@ func (s *Scenario) newCheckedSession(driverName, dataSource string) *lockcheck.S
 }
 
 func (s *Scenario) checkStatements(session *lockcheck.Session, at step, done []lockcheck.Statement) {
-	var by lockcheck.Caller
-	if !at.site.minor && at.sql != "" { // no other step reads or writes for the service
-		by = s.callerOf(at)
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	var by lockcheck.Caller
+	if !at.site.minor && at.sql != "" { // no other step reads or writes for the service
+		by = callerOf(at, session)
+	}
 	for _, st := range done {
 		st.Foreign = at.site.minor
 		s.failCheck(at.process, session.Run(st, by))
@@ -65,11 +65,12 @@ func (s *Scenario) checkStatements(session *lockcheck.Session, at step, done []l
 	s.covered.compared = s.covered.compared || s.rows.Checked()
 }
 
-// callerOf is slow, because the goroutine's number comes with a stack trace.
-func (s *Scenario) callerOf(at step) lockcheck.Caller {
-	by := lockcheck.Caller{Process: at.process.name, Goroutine: ownGoroutine(), Site: at.site.place(), Now: time.Now()}
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// callerOf needs the scenario's mutex.
+func callerOf(at step, session *lockcheck.Session) lockcheck.Caller {
+	by := lockcheck.Caller{Process: at.process.name, Goroutine: session.Goroutine(), Site: at.site.place(), Now: time.Now()}
+	if by.Goroutine == "" { // once for each transaction, because it takes a stack trace
+		by.Goroutine = ownGoroutine()
+	}
 	by.Own = checkedOf(at.under)
 	for _, g := range at.process.held {
 		if g.goroutine == by.Goroutine && slices.Contains(at.grants, g) {

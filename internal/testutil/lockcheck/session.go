@@ -40,6 +40,7 @@ type Session struct {
 
 type transaction struct {
 	isolation Isolation
+	goroutine string
 	rowLocks  []string
 	reads     []*read
 	writes    []*write
@@ -51,8 +52,19 @@ func (r *Rows) NewSession() *Session { return &Session{rows: r} }
 // Rollback forgets the open transaction, if there is one.
 func (s *Session) Rollback() { s.tx = nil }
 
+// Goroutine returns the one that has used the open transaction, or "".
+func (s *Session) Goroutine() string {
+	if s.tx == nil {
+		return ""
+	}
+	return s.tx.goroutine
+}
+
 // Run notes a statement. It returns an error if that commits a write which races with an earlier one.
 func (s *Session) Run(st Statement, by Caller) (err error) {
+	if s.tx != nil {
+		s.tx.goroutine = cmp.Or(s.tx.goroutine, by.Goroutine)
+	}
 	for _, text := range s.rows.lex(st.SQL) {
 		switch first := text[0]; {
 		case first.is("commit", "end"):
@@ -165,7 +177,7 @@ func (s *Session) noteChanges(changes []change, st Statement, by Caller) (err er
 // lastRead returns the latest read of the work that matches, or nil.
 func (s *Session) lastRead(table string, by Caller, matches func(*read) bool) *read {
 	reads := s.rows.reads[by.Goroutine]
-	if s.tx != nil { // another goroutine may have used it
+	if s.tx != nil { // it keeps more reads than its goroutine
 		reads = slices.Concat(reads, s.tx.reads)
 	}
 	for _, r := range slices.Backward(reads) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 )
 
 var fullTable = flag.Bool("arbiter.table", false, "TestHealing runs all rows, with a grace period and a TTL of 30 s, and checks their times")
@@ -208,7 +208,7 @@ func rememberWork(f *fleet, graceful bool) {
 		f.stop(f.running...)
 	} else {
 		f.ask("rest", "rests", f.running...)
-		<-time.After(2 * autopilot.RenewalInterval(f.grace)) // the promised time until the arbiter has the records
+		<-time.After(2 * mandate.RenewalInterval(f.grace)) // the promised time until the arbiter has the records
 		event, limit = "all killed", f.healTime()
 		f.kill(f.running...)
 	}

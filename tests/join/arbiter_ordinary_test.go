@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -143,7 +143,7 @@ func failedOn(t *testing.T, day func(*site), arbiter bool) (failed int64) {
 		finished, begun := stop()
 		failed = begun - finished
 		if check(t, long.Err()); arbiter {
-			s.beganBy(autopilot.Bootstrap)
+			s.beganBy(mandate.Bootstrap)
 		}
 		s.Settle()
 	})
@@ -191,7 +191,7 @@ func TestSameGenerationGoesOnAfterALongOutage(t *testing.T) {
 			s.Arbiter().Heal()
 			s.servesWithin(10 * time.Second)
 			time.Sleep(2 * arbiterGrace)
-			s.beganBy(autopilot.Bootstrap)
+			s.beganBy(mandate.Bootstrap)
 		})
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
@@ -118,18 +118,18 @@ func (s *site) keeps(held *client.Held) {
 	}
 }
 
-func (s *site) record() *autopilot.Record {
+func (s *site) record() *mandate.Record {
 	s.t.Helper()
 	data, _, err := s.Arbiter().Store().Load(s.t.Context())
 	check(s.t, err)
-	r, err := autopilot.OpenRecord(data, nil)
+	r, err := mandate.OpenRecord(data, nil)
 	if check(s.t, err); r == nil {
 		s.t.Fatal("there is no record")
 	}
 	return r
 }
 
-func (s *site) rewrite(change func(*autopilot.Record), sign autopilot.Signer) {
+func (s *site) rewrite(change func(*mandate.Record), sign mandate.Signer) {
 	s.t.Helper()
 	synctest.Wait()
 	r := s.record()
@@ -140,7 +140,7 @@ func (s *site) rewrite(change func(*autopilot.Record), sign autopilot.Signer) {
 	check(s.t, errors.Join(err, s.Arbiter().Store().Swap(s.t.Context(), version, data)))
 }
 
-func (s *site) beganBy(want autopilot.TakeoverReason) {
+func (s *site) beganBy(want mandate.TakeoverReason) {
 	s.t.Helper()
 	if got := s.record().Began.Reason; got != want {
 		s.t.Fatalf("the generation began by %q, want %q", got, want)
@@ -169,7 +169,7 @@ func TestArbiterBootstrapsAnyNumberOfInstances(t *testing.T) {
 	mostlyIdle(t)
 	for _, n := range []int{1, 2, 3, 10} {
 		arbitrated(t, n, func(t *testing.T, s *site) {
-			if s.beganBy(autopilot.Bootstrap); len(s.Settle()) != min(n, 3) {
+			if s.beganBy(mandate.Bootstrap); len(s.Settle()) != min(n, 3) {
 				t.Errorf("%d instances have %d voters", n, len(s.Settle()))
 			}
 			for _, i := range s.Instances() {
@@ -193,7 +193,7 @@ func TestSurvivorOfAPairKeepsItsLocks(t *testing.T) {
 			time.Sleep(9 * time.Second) // just before a renewal
 			s.Kill(voters[victim])
 			s.servesWithin(15 * time.Second)
-			s.beganBy(autopilot.LastOfTwo)
+			s.beganBy(mandate.LastOfTwo)
 			s.keeps(own)
 			s.keeps(remote)
 			s.Start("")
@@ -251,7 +251,7 @@ func TestOneSideOfAPartitionedPairServes(t *testing.T) {
 		}
 		s.Heal()
 		s.Settle()
-		s.beganBy(autopilot.LastOfTwo)
+		s.beganBy(mandate.LastOfTwo)
 	})
 }
 
@@ -267,7 +267,7 @@ func TestPairKeepsTheRestOfAnEarlierPause(t *testing.T) {
 		if took := s.servesWithin(3 * time.Minute); took < 110*time.Second {
 			t.Errorf("it served after %v", took)
 		}
-		s.beganBy(autopilot.LastOfTwo)
+		s.beganBy(mandate.LastOfTwo)
 	})
 }
 
@@ -281,7 +281,7 @@ func TestVotersOfAPairDoNotChangeWithoutTheArbiter(t *testing.T) {
 			t.Fatalf("the third instance is a %s, while the record has the pair %v", third.Role(), s.record().Pair)
 		}
 		s.Arbiter().Heal()
-		if s.Settle(); s.record().Pair != (autopilot.Pair{}) {
+		if s.Settle(); s.record().Pair != (mandate.Pair{}) {
 			t.Error("three voters are recorded as a pair")
 		}
 	})
@@ -297,7 +297,7 @@ func TestClusterHealsAfterItsQuorumIsKilled(t *testing.T) {
 			if took := s.servesWithin(healTime); took < arbiterGrace+usualTTL-5*time.Second {
 				t.Errorf("it served after only %v", took)
 			}
-			s.beganBy(autopilot.Abandoned)
+			s.beganBy(mandate.Abandoned)
 			if began := s.record().Began; began.FromLog != (killed == 2) || killed == 2 && began.Instance != voters[2].Name() {
 				t.Errorf("after %d were killed: %+v", killed, began)
 			}
@@ -317,7 +317,7 @@ func TestScaleToZeroAndBack(t *testing.T) {
 				time.Sleep(time.Minute)
 				start(s.Deployment, n)
 				s.servesWithin(15 * time.Second)
-				s.beganBy(autopilot.WasClosed)
+				s.beganBy(mandate.WasClosed)
 				s.Settle()
 			}
 		})
@@ -363,7 +363,7 @@ func TestTokensRiseAfterTheClocksWereFarAhead(t *testing.T) {
 	arbitrated(t, 1, func(t *testing.T, s *site) {
 		s.Stop(s.Instances()...)
 		s.token = time.Now().AddDate(10, 0, 0).UnixMicro()
-		s.rewrite(func(r *autopilot.Record) { r.Tokens = s.token }, nil)
+		s.rewrite(func(r *mandate.Record) { r.Tokens = s.token }, nil)
 		for _, end := range []func(...*testcluster.Instance){s.Stop, s.Kill, s.Stop} {
 			s.Start("")
 			s.servesWithin(healTime)
@@ -392,7 +392,7 @@ func TestFinishedWorkOutlivesAllInstances(t *testing.T) {
 			if graceful {
 				s.Stop(s.Instances()...)
 			} else {
-				time.Sleep(2 * autopilot.RenewalInterval(arbiterGrace))
+				time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
 				s.Kill(s.Instances()...)
 			}
 			time.Sleep(2 * time.Minute)
@@ -419,7 +419,7 @@ func TestTakeoverAddsFinishedWorkToAStaleLog(t *testing.T) {
 		}
 		s.Partition(voters[2])
 		once(voters[0].Client())
-		time.Sleep(2 * autopilot.RenewalInterval(arbiterGrace))
+		time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
 		s.Kill(voters[:2]...)
 		if s.servesWithin(healTime); !s.record().Began.FromLog || once(s.remote) {
 			t.Errorf("the work has run again after %+v", s.record().Began)
@@ -434,7 +434,7 @@ func TestCopyOfFinishedWorkIsBounded(t *testing.T) {
 			_, err := client.Once(t.Context(), only.Client(), fmt.Sprintf("%0240d", n), time.Hour, func(context.Context, int64) error { return nil })
 			check(t, err)
 		}
-		time.Sleep(2 * autopilot.RenewalInterval(arbiterGrace))
+		time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
 		data, _, err := s.Arbiter().Store().Load(t.Context())
 		if left := only.Metrics(t.Context()).Instance.Arbiter.RecordsLeftOut; err != nil || left == 0 || len(data) > 66<<10 {
 			t.Errorf("%d bytes, %d records left out, %v", len(data), left, err)
@@ -450,12 +450,12 @@ func TestManualRecoveryBeginsAGeneration(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		check(t, voters[2].Recover(t.Context(), 0, false, voters[:2]...))
 		s.servesWithin(5 * time.Second)
-		s.beganBy(autopilot.Manual)
+		s.beganBy(mandate.Manual)
 		s.Restart(voters[0])
 		s.Restart(voters[1])
 		s.Settle()
 		s.servesWithin(5 * time.Second)
-		s.beganBy(autopilot.Manual)
+		s.beganBy(mandate.Manual)
 	})
 }
 
@@ -467,7 +467,7 @@ func TestManualRecoveryOfEmptyInstancesSkipsTheGracePeriod(t *testing.T) {
 		time.Sleep(time.Second)
 		check(t, fresh[0].Recover(t.Context(), 0, true, gone...))
 		s.servesWithin(15*time.Second - time.Since(begun))
-		s.beganBy(autopilot.Manual)
+		s.beganBy(mandate.Manual)
 	})
 }
 
@@ -520,8 +520,8 @@ func TestTakeoverKeepsTheWorkOfVotersThatHaveLostTheArbiter(t *testing.T) {
 func TestForeignRecordIsNeverTakenOver(t *testing.T) {
 	otherSecret := func([]byte) [][]byte { return [][]byte{[]byte("another")} }
 	for want, change := range map[string]func(*site){
-		"another secret":  func(s *site) { s.rewrite(func(*autopilot.Record) {}, otherSecret) },
-		"another cluster": func(s *site) { s.rewrite(func(r *autopilot.Record) { r.ClusterName = "other" }, nil) },
+		"another secret":  func(s *site) { s.rewrite(func(*mandate.Record) {}, otherSecret) },
+		"another cluster": func(s *site) { s.rewrite(func(r *mandate.Record) { r.ClusterName = "other" }, nil) },
 		"unreadable": func(s *site) {
 			s.Arbiter().Delete()
 			check(s.t, s.Arbiter().Store().Swap(s.t.Context(), "", []byte("text")))

@@ -14,6 +14,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -21,7 +23,7 @@ import (
 )
 
 // This file renews the arbiter's record, and takeover.go begins and ends generations.
-// autopilot/arbiter.go has the rules.
+// Package mandate has the rules.
 
 // maxConflicts is how often in a row other writers may come first before that counts as a failure.
 const maxConflicts = 8
@@ -29,26 +31,26 @@ const maxConflicts = 8
 // arbitration is the goroutine that talks to the arbiter. A slow arbiter delays nothing else.
 type arbitration struct {
 	*Instance
-	watch  autopilot.Watch
-	ledger autopilot.Ledger
+	watch  mandate.Watch
+	ledger mandate.Ledger
 
 	last      position  // at the last visit
 	visitedAt time.Time // when that began
 	restUntil time.Time // see isDue
 
-	waitsSince time.Time // for a leader, while it could elect one itself or hears no majority
-	hopesSince time.Time // its first renewal without a leader
-	logged     arbiterLog
+	waitsSince      time.Time // for a leader, while it could elect one itself or hears no majority
+	leaderlessSince time.Time // its first renewal without a leader
+	logged          arbiterLog
 }
 
 // position is where an instance stands. It visits the arbiter at once when that changes.
 type position struct {
 	seat       *seat
 	generation int64
-	led        bool // it knows a leader
+	hasLeader  bool
 	renews     bool // it is a member of a cluster that has a quorum
 	alone      bool // it has waited long enough to go on without the other one of a pair
-	leads      bool
+	isLeader   bool
 	closing    bool
 	ttl        time.Duration // that the leader has recorded
 }
@@ -92,24 +94,24 @@ func (in *Instance) grace() time.Duration {
 	return in.cfg.ArbiterGrace
 }
 
-func (in *Instance) renewalInterval() time.Duration { return autopilot.RenewalInterval(in.grace()) }
+func (in *Instance) renewalInterval() time.Duration { return mandate.RenewalInterval(in.grace()) }
 
 // locate also keeps the two timers of a member without a leader.
 func (a *arbitration) locate(k *knowledge) position {
-	at := position{seat: k.seat, generation: k.Generation, led: a.knowsLeader(k), closing: k.closing, ttl: k.view.Arbiter.TTL}
+	at := position{seat: k.seat, generation: k.Generation, hasLeader: a.knowsLeader(k), closing: k.closing, ttl: k.view.Arbiter.TTL}
 	majority := false
 	if k.seat != nil && chans.IsClosed(a.unique) {
 		view := k.seat.loop.Leader()
-		at.leads, at.renews = view.Leads, view.Lead != 0
+		at.isLeader, at.renews = view.Leads, view.Lead != 0
 		majority = at.renews || a.hearsMajority(k.seat)
 	}
 	now := time.Now()
 	if at.renews || !majority {
-		a.hopesSince = time.Time{}
+		a.leaderlessSince = time.Time{}
 	}
 	// A quorum without mandates has no leader, so it must renew without one. But it may be unable to elect one.
-	at.renews = majority && (a.hopesSince.IsZero() || now.Sub(a.hopesSince) < 2*a.grace())
-	if at.led || majority && a.mandateLeft(k) == 0 || a.waitsSince.IsZero() {
+	at.renews = majority && (a.leaderlessSince.IsZero() || now.Sub(a.leaderlessSince) < 2*a.grace())
+	if at.hasLeader || majority && a.mandateLeft(k) == 0 || a.waitsSince.IsZero() {
 		a.waitsSince = now
 	}
 	at.alone = now.Sub(a.waitsSince) >= 2*a.reportTimeout()
@@ -138,13 +140,13 @@ func (a *arbitration) hearsMajority(s *seat) bool {
 func (a *arbitration) isDue(k *knowledge) bool {
 	since, r := time.Since(a.visitedAt), k.arbiter.known
 	switch {
-	case k.arbiter.failure != nil, !k.arbiter.proved && a.last.led:
+	case k.arbiter.failure != nil, !k.arbiter.proved && a.last.hasLeader:
 		return true
 	case a.last.renews && time.Now().Before(a.restUntil): // with a slow arbiter, one writer could keep the others out
 		return false
-	case a.last.leads && k.view.Voters() == 2 && r != nil && !r.Off && r.Pair == autopilot.Pair{}:
+	case a.last.isLeader && k.view.Voters() == 2 && r != nil && !r.Off && r.Pair == mandate.Pair{}:
 		return since >= 2*a.interval
-	case a.last.leads, !a.last.led, k.seat != nil && a.mandateLeft(k) == 0:
+	case a.last.isLeader, !a.last.hasLeader, k.seat != nil && a.mandateLeft(k) == 0:
 		return since >= a.renewalInterval()
 	}
 	return k.seat != nil && since >= a.grace()/8 // a non-member needs no arbiter while it has a leader
@@ -171,28 +173,28 @@ func (a *arbitration) visitOnce() error {
 	k := a.currentState()
 	at := a.locate(&k) // the answer may have taken long
 	m := a.member(&k)
-	next, own := autopilot.Renewable(read, m, a.freshRecord(k.Cluster))
-	isPair := at.alone && read != nil && read.Pair != autopilot.Pair{}
+	next, own := mandate.Renewable(read, m, a.freshRecord(k.Cluster))
+	isPair := at.alone && read != nil && read.Pair != mandate.Pair{}
 	switch {
 	case !own && k.seat != nil && read != nil && k.Generation != 0 && read.Generation > k.Generation:
 		a.setMandate(k.seat, clock.Mark{}, replica.Mandate{})
 	case own && !isPair && (at.renews || k.seat != nil && read == nil && k.arbiter.known != nil):
 		return a.renew(k.seat, version, &next, at)
-	case own && at.led && next.Off && (!k.arbiter.proved || read != nil && !read.Off): // a rollout must not go on if it cannot write
+	case own && at.hasLeader && next.Off && (!k.arbiter.proved || read != nil && !read.Off): // a rollout must not go on if it cannot write
 		return a.swap(a.life.Ctx, version, &next)
-	case !own && m.LeaderLacks && read != nil && k.seat == nil:
+	case !own && m.LeaderLacksArbiter && read != nil && k.seat == nil:
 		return errors.New("the leader has no arbiter, but the record is of a later generation: if no other instances of this cluster run, delete the record")
 	}
-	if at.led {
+	if at.hasLeader {
 		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || read != nil })
 		return nil
 	}
 	return a.tryTakeover(read, version, at)
 }
 
-func (in *Instance) member(k *knowledge) autopilot.Member {
-	m := autopilot.Member{Generation: k.Generation, Roster: k.view.Index, Known: k.arbiter.known}
-	m.LeaderLacks = in.hasLeader(k) && k.view.Arbiter.Generation == 0
+func (in *Instance) member(k *knowledge) mandate.Member {
+	m := mandate.Member{Generation: k.Generation, Roster: k.view.Index, Known: k.arbiter.known}
+	m.LeaderLacksArbiter = in.hasLeader(k) && k.view.Arbiter.Generation == 0
 	if m.Supersedes = k.arbiter.recovered; in.mandateLeft(k) > 0 {
 		m.Supersedes = k.Generation
 	}
@@ -212,29 +214,29 @@ func (in *Instance) member(k *knowledge) autopilot.Member {
 	return m
 }
 
-func (in *Instance) ownTerms() autopilot.Terms {
-	return autopilot.Terms{Grace: in.cfg.ArbiterGrace, TTL: in.cfg.Node.Limits.DefaultTTL}
+func (in *Instance) ownTerms() mandate.Terms {
+	return mandate.Terms{Grace: in.cfg.ArbiterGrace, TTL: in.cfg.Node.Limits.DefaultTTL}
 }
 
-func (in *Instance) freshRecord(cluster uint64) autopilot.Record {
-	return autopilot.Record{ID: bootstrap.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.ownTerms()}
+func (in *Instance) freshRecord(cluster uint64) mandate.Record {
+	return mandate.Record{ID: bootstrap.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.ownTerms()}
 }
 
 // renew writes the record, and gives the node its mandate.
-func (a *arbitration) renew(s *seat, version string, next *autopilot.Record, at position) error {
-	var mandate replica.Mandate
+func (a *arbitration) renew(s *seat, version string, next *mandate.Record, at position) error {
+	var granted replica.Mandate
 	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
 		next.Began, next.Longest.TTL = manual, max(next.Longest.TTL, manual.Pause)
 	}
-	if err := a.review(s, next, &mandate); err != nil {
+	if err := a.review(s, next, &granted); err != nil {
 		return nil // the seat has ended or is stuck, which is no fault of the arbiter
 	}
 	before := a.life.Clock.Mark()
 	if err := a.swap(a.life.Ctx, version, next); err != nil || !at.renews {
 		return err
 	}
-	if !at.led && a.hopesSince.IsZero() {
-		a.hopesSince = time.Now()
+	if !at.hasLeader && a.leaderlessSince.IsZero() {
+		a.leaderlessSince = time.Now()
 	}
 	kept, err := inTurn(a.Instance, func() (bool, error) { // on disk before the node can lead
 		if a.currentSeat() != s {
@@ -243,15 +245,15 @@ func (a *arbitration) renew(s *seat, version string, next *autopilot.Record, at 
 		return true, a.store(func(s *state) { s.Generation = next.Generation })
 	})
 	if kept {
-		mandate.Left, mandate.TTL, mandate.Tokens = next.Current.Grace-next.Current.Grace/100, next.Current.TTL, next.Tokens // less 1 % for clock drift
-		a.setMandate(s, before, mandate)
+		granted.Left, granted.TTL, granted.Tokens = next.Current.Grace-next.Current.Grace/100, next.Current.TTL, next.Tokens // less 1 % for clock drift
+		a.setMandate(s, before, granted)
 		a.hurry() // the next view tells the followers of a longer TTL
 	}
 	return err
 }
 
 // review adds what the node knows to a record that was read before. A leader's write may allow a change of the voters.
-func (a *arbitration) review(s *seat, next *autopilot.Record, mandate *replica.Mandate) error {
+func (a *arbitration) review(s *seat, next *mandate.Record, granted *replica.Mandate) error {
 	ctx, cancel := context.WithTimeout(a.life.Ctx, a.reportTimeout())
 	defer cancel()
 	confirming, stop := context.WithTimeout(ctx, a.reportTimeout()/2)
@@ -273,26 +275,26 @@ func (a *arbitration) review(s *seat, next *autopilot.Record, mandate *replica.M
 	if wall := time.Now().UnixMicro(); wall < fsm.MaxTokenFloor {
 		next.Tokens = max(next.Tokens, wall)
 	}
-	demand := autopilot.Demand{Term: v.Term, Least: a.ownTerms(), Asked: v.Asked, Survey: v.Table.Survey(v.Now, replica.IsRecord)}
+	demand := mandate.LeaderState{RaftTerm: v.Term, Configured: a.ownTerms(), Asked: v.Asked, Survey: v.Table.Survey(v.Now, replica.IsRecord)}
 	a.ledger.Revise(next, &demand, time.Now())
-	next.Work = autopilot.CopyWork(v.Term, v.Index, demand.Survey.Records)
+	next.Work = workcopy.Of(v.Term, v.Index, demand.Survey.Records)
 	enrolment, learnerUnknown := a.enrolment(v.Roster, s, next.ID)
-	if autopilot.Mark(next, autopilot.Pair{A: v.Pair[0], B: v.Pair[1]}, enrolment) && (next.Off || !learnerUnknown) {
-		mandate.Term, mandate.Roster = v.Term, v.Roster.Index
+	if mandate.Mark(next, mandate.Pair{A: v.Pair[0], B: v.Pair[1]}, enrolment) && (next.Off || !learnerUnknown) {
+		granted.Term, granted.Roster = v.Term, v.Roster.Index
 	}
 	return nil
 }
 
-func (a *arbitration) enrolment(roster *membership.Roster, own *seat, record uint64) (e autopilot.Enrolment, learnerUnknown bool) {
+func (a *arbitration) enrolment(roster *membership.Roster, own *seat, record uint64) (e mandate.Enrolment, learnerUnknown bool) {
 	contacts := a.contacts()
 	for _, m := range roster.Members {
 		switch i := slices.IndexFunc(contacts, func(c contact) bool { return c.Node == m.Node }); {
 		case m.Node == 0 || m.Node == own.identity().Incarnation:
 		case i < 0:
-			e.Unknown++
+			e.NotReported++
 			learnerUnknown = learnerUnknown || !m.Voter
 		case contacts[i].Arbiter != record:
-			e.Others++
+			e.WithoutArbiter++
 		}
 	}
 	return e, learnerUnknown
@@ -302,7 +304,7 @@ func (a *arbitration) enrolment(roster *membership.Roster, own *seat, record uin
 func (in *Instance) setMandate(s *seat, before clock.Mark, m replica.Mandate) {
 	in.update(func(k *knowledge) {
 		k.arbiter.mandateOf, k.arbiter.mandateFrom, k.arbiter.mandate = s, before, m.Left
-		k.arbiter.manual, k.arbiter.recovered = autopilot.Takeover{}, 0
+		k.arbiter.manual, k.arbiter.recovered = mandate.Takeover{}, 0
 	})
 	s.loop.Do(func(r *replica.Replica) {
 		if m.Left > 0 {
@@ -325,12 +327,12 @@ func (in *Instance) requestLimit() time.Duration {
 }
 
 // loadRecord returns nil if there is no record.
-func (in *Instance) loadRecord(ctx context.Context) (r *autopilot.Record, version string, err error) {
+func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
 	defer cancel()
 	data, version, err := in.cfg.Arbiter.Load(ctx)
 	if err == nil {
-		r, err = autopilot.OpenRecord(data, in.cfg.Sign)
+		r, err = mandate.OpenRecord(data, in.cfg.Sign)
 	}
 	if r != nil {
 		err = r.Foreign(in.currentState().Cluster, in.cfg.Node.ClusterName)
@@ -353,7 +355,7 @@ func (in *Instance) loadRecord(ctx context.Context) (r *autopilot.Record, versio
 }
 
 // swap writes next, which nobody may change afterwards.
-func (in *Instance) swap(ctx context.Context, version string, next *autopilot.Record) error {
+func (in *Instance) swap(ctx context.Context, version string, next *mandate.Record) error {
 	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
 	defer cancel()
 	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), bootstrap.RandomID()

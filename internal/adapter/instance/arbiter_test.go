@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 )
 
 // alone bootstraps a cluster of one instance through an arbiter, takes a lock, and kills the instance.
@@ -85,7 +85,7 @@ func TestRecoveredDirectoryServesOnlyAfterATakeover(t *testing.T) {
 		}
 		s.check(err)
 		began := in.currentState().arbiter.known.Began
-		if time.Since(begun) < 90*time.Second || held.Token() <= token || began.Reason != autopilot.Abandoned || !began.FromLog {
+		if time.Since(begun) < 90*time.Second || held.Token() <= token || began.Reason != mandate.Abandoned || !began.FromLog {
 			t.Errorf("token %d after %v: %+v", held.Token(), time.Since(begun), began)
 		}
 		s.check(held.Release(t.Context()))

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -19,7 +20,7 @@ const takeoverNoted = time.Hour
 
 // arbiterState is what an instance knows of its arbiter.
 type arbiterState struct {
-	known *autopilot.Record // the newest that it has seen
+	known *mandate.Record // the newest that it has seen
 	// proved: it has read the record, and written it if that is off. Until then it takes no seat.
 	proved     bool
 	unreadable bool // the last read has failed
@@ -33,7 +34,7 @@ type arbiterState struct {
 	mandate     time.Duration
 
 	// manual is an operator's recovery that the record does not know yet, and recovered is the generation that it has ended.
-	manual    autopilot.Takeover
+	manual    mandate.Takeover
 	recovered int64
 }
 
@@ -83,7 +84,7 @@ func (a *arbitration) logChanges() {
 		}
 	}
 	r := k.arbiter.known
-	if r == nil || !a.last.leads {
+	if r == nil || !a.last.isLeader {
 		return
 	}
 	if r.Off != l.off {
@@ -103,7 +104,7 @@ func (k *knowledge) arbiterView() protocol.Arbiter {
 		return protocol.Arbiter{}
 	}
 	return protocol.Arbiter{
-		Generation: k.Generation, TTL: r.Current.TTL, Paired: r.Pair != autopilot.Pair{}, Off: r.Off, LeftOut: r.Work.LeftOut, Began: r.Began,
+		Generation: k.Generation, TTL: r.Current.TTL, Paired: r.Pair != mandate.Pair{}, Off: r.Off, LeftOut: r.Work.LeftOut, Began: r.Began,
 	}
 }
 

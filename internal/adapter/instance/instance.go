@@ -26,6 +26,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -46,7 +47,7 @@ type Config struct {
 	// Arbiter may be nil. The instance closes it, if it is an io.Closer. Sign authenticates its record.
 	Arbiter      arbiter.Store
 	ArbiterGrace time.Duration
-	Sign         autopilot.Signer
+	Sign         mandate.Signer
 
 	// DialOptions and Stream are for the host's client.
 	DialOptions []grpc.DialOption

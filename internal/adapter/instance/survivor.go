@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -191,8 +192,8 @@ func (in *Instance) runningLog(k *knowledge) (autopilot.Log, error) {
 func (in *Instance) install(step *protocol.RecoveryStep) error {
 	options, generation := logstate.Options{Now: time.Now(), Pause: &step.Pause, TokenAbove: step.TokenAbove}, int64(0)
 	if r := in.currentState().arbiter.known; r != nil && r.Cluster == step.Cluster {
-		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), r.Work.Beyond(&in.stoppedLog)
-		began := autopilot.Takeover{Reason: autopilot.Manual, Instance: in.Name(), At: options.Now.UTC(), Pause: step.Pause, FromLog: in.stoppedLog.Index != 0}
+		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), r.Work.Beyond(in.stoppedLog.Term, in.stoppedLog.Index)
+		began := mandate.Takeover{Reason: mandate.Manual, Instance: in.Name(), At: options.Now.UTC(), Pause: step.Pause, FromLog: in.stoppedLog.Index != 0}
 		// TokenAbove covers the survivors' rosters. The operator has not vouched for a later generation, unless they know none.
 		if r.Generation <= step.TokenAbove || in.stored.Roster == 0 && in.stoppedLog.Index == 0 {
 			generation = options.TokenAbove

@@ -13,6 +13,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -30,27 +32,27 @@ const (
 )
 
 // tryTakeover begins a generation if the rules allow it. Otherwise it notes what the instance waits for.
-func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at position) error {
+func (a *arbitration) tryTakeover(read *mandate.Record, version string, at position) error {
 	k := a.currentState()
-	c := autopilot.Candidate{Known: k.arbiter.known, Unchanged: a.watch.Unchanged, Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster}
+	c := mandate.Candidate{Known: k.arbiter.known, Unchanged: a.watch.Unchanged, Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster}
 	if at.alone && read != nil && read.Generation == k.Generation {
 		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended
 	}
-	reason, obstacle := autopilot.MayTakeOver(read, c)
+	reason, obstacle := mandate.MayTakeOver(read, c)
 	var asked []autopilot.Survivor
 	fresh := a.freshRecord(bootstrap.RandomID())
 	fresh.Longest.TTL = a.cfg.InitPause
 	switch {
 	case obstacle != nil:
-	case !chans.IsClosed(a.unique), k.closing && (k.seat == nil || reason == autopilot.WasClosed):
+	case !chans.IsClosed(a.unique), k.closing && (k.seat == nil || reason == mandate.WasClosed):
 		obstacle = errors.New("this instance is starting or stopping")
-	case reason != autopilot.LastOfTwo:
+	case reason != mandate.LastOfTwo:
 		record := &fresh
-		if reason != autopilot.Bootstrap {
+		if reason != mandate.Bootstrap {
 			record = k.arbiter.known
 		}
 		asked = a.findSurvivors()
-		obstacle = autopilot.Yields(k.ID, reason, record, asked)
+		obstacle = mandate.Yields(k.ID, reason, record, asked)
 	}
 	if a.update(func(k *knowledge) { k.arbiter.obstacle = obstacle }); obstacle != nil {
 		return nil
@@ -59,10 +61,10 @@ func (a *arbitration) tryTakeover(read *autopilot.Record, version string, at pos
 	if err != nil || from == nil {
 		return err
 	}
-	began := autopilot.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
-	next := autopilot.Successor(read, k.arbiter.known, fresh, &autopilot.Claim{Takeover: began, Index: from.log.Index, Left: from.survey, Random: bootstrap.RandomID()})
-	next.Work = autopilot.NewestWork(next.Work, asked)
-	if reason == autopilot.LastOfTwo && from.node != c.Alone || next.Generation > fsm.MaxTokenFloor {
+	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
+	next := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Index: from.log.Index, Left: from.survey, Random: bootstrap.RandomID()})
+	next.Work = mandate.NewestWork(next.Work, asked)
+	if reason == mandate.LastOfTwo && from.node != c.Alone || next.Generation > fsm.MaxTokenFloor {
 		err = errors.New("this instance has changed its role, or the recorded tokens are out of range")
 	} else {
 		err = a.claim(version, &next)
@@ -131,7 +133,7 @@ func surveyOf(s *logstate.State) fsm.Survey {
 
 // claim writes a generation's first record, and finds out what has come of a write without an answer.
 // After an error, nobody installs that generation. If its record still lands, it is abandoned.
-func (a *arbitration) claim(version string, next *autopilot.Record) (err error) {
+func (a *arbitration) claim(version string, next *mandate.Record) (err error) {
 	for range claimTries {
 		if err = a.swap(a.life.Ctx, version, next); err == nil {
 			return nil
@@ -149,7 +151,7 @@ func (a *arbitration) claim(version string, next *autopilot.Record) (err error) 
 
 // finishTakeover makes this instance the only voter of the generation that it has claimed.
 // Without a claim, its node goes on.
-func (in *Instance) finishTakeover(from *remains, r *autopilot.Record, claimed bool) error {
+func (in *Instance) finishTakeover(from *remains, r *mandate.Record, claimed bool) error {
 	k := in.currentState()
 	switch {
 	case k.Recovery.ID != from.attempt || k.seat != nil || k.Cluster != 0 && k.Cluster != r.Cluster && claimed:
@@ -167,8 +169,8 @@ func (in *Instance) finishTakeover(from *remains, r *autopilot.Record, claimed b
 	if k.Generation == 0 { // a restore gives a log the highest indexes, however old the backup is
 		log = autopilot.Log{}
 	}
-	options := logstate.Options{Now: time.Now(), Pause: &t.Pause, Floor: r.Generation, Records: r.Work.Beyond(&log)}
-	in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = autopilot.Takeover{}, 0 })
+	options := logstate.Options{Now: time.Now(), Pause: &t.Pause, Floor: r.Generation, Records: r.Work.Beyond(log.Term, log.Index)}
+	in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = mandate.Takeover{}, 0 })
 	if err := in.beginGeneration(r.Cluster, r.Generation, options); err != nil {
 		return fmt.Errorf("take over: %w", err)
 	}
@@ -197,7 +199,7 @@ func (in *Instance) markClosed() error {
 		return nil
 	}
 	left := surveyOf(s)
-	closed := autopilot.Closed{Node: k.seat.identity().Incarnation, Pause: time.Duration(max(left.Lease, left.Pause))}
+	closed := mandate.Closed{Node: k.seat.identity().Incarnation, Pause: time.Duration(max(left.Lease, left.Pause))}
 	ctx, cancel := context.WithTimeout(context.Background(), in.stretch(closeLimit))
 	defer cancel()
 	for err = arbiter.ErrConflict; errors.Is(err, arbiter.ErrConflict) && ctx.Err() == nil; {
@@ -205,13 +207,13 @@ func (in *Instance) markClosed() error {
 		if failed != nil {
 			return failed
 		}
-		next, own := autopilot.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
+		next, own := mandate.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
 		if !own {
 			return nil
 		}
-		next.Closed, next.Pair = closed, autopilot.Pair{}
+		next.Closed, next.Pair = closed, mandate.Pair{}
 		next.Tokens = max(next.Tokens, s.Table.LastToken(), int64(s.Header.Index))
-		next.Work = autopilot.CopyWork(s.Header.Term, s.Header.Index, left.Records)
+		next.Work = workcopy.Of(s.Header.Term, s.Header.Index, left.Records)
 		err = in.swap(ctx, version, &next)
 	}
 	if err == nil {
@@ -237,7 +239,7 @@ func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 }
 
 // unsavedWork is for an instance that takes over, although this one has the better log.
-func (in *Instance) unsavedWork(k *knowledge, log *autopilot.Log) *autopilot.Work {
+func (in *Instance) unsavedWork(k *knowledge, log *autopilot.Log) *workcopy.Copy {
 	if !k.arbiter.unreadable || k.seat == nil || log.Index == 0 || in.knowsLeader(k) {
 		return nil
 	}
@@ -245,7 +247,7 @@ func (in *Instance) unsavedWork(k *knowledge, log *autopilot.Log) *autopilot.Wor
 	if err != nil {
 		return nil
 	}
-	return new(autopilot.CopyWork(log.Term, log.Index, left.Records))
+	return new(workcopy.Of(log.Term, log.Index, left.Records))
 }
 
 func (s *seat) survey(ctx context.Context) (fsm.Survey, error) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 )
 
 // View is the cluster as a leader has seen it, after a majority has confirmed that leader.
@@ -30,14 +31,14 @@ type View struct {
 	Arbiter Arbiter `json:"arbiter,omitzero"`
 }
 
-// Arbiter is a summary of an autopilot.Record.
+// Arbiter is a summary of an mandate.Record.
 type Arbiter struct {
-	Generation int64              `json:"generation,string"`
-	TTL        time.Duration      `json:"ttl_ns"`
-	Paired     bool               `json:"paired,omitempty"`
-	Off        bool               `json:"off,omitempty"`
-	LeftOut    int                `json:"left_out,omitempty"`
-	Began      autopilot.Takeover `json:"began,omitzero"`
+	Generation int64            `json:"generation,string"`
+	TTL        time.Duration    `json:"ttl_ns"`
+	Paired     bool             `json:"paired,omitempty"`
+	Off        bool             `json:"off,omitempty"`
+	LeftOut    int              `json:"left_out,omitempty"`
+	Began      mandate.Takeover `json:"began,omitzero"`
 }
 
 // Seat finds the seat of that name.

@@ -13,8 +13,8 @@ type ForeignError struct {
 
 func (e *ForeignError) Error() string { return e.Text }
 
-// cluster is the ID that an answer names, or 0. An instance with another secret or cluster name names none.
-func (a *Answer) cluster() uint64 {
+// NamedCluster is the ID that an answer names, or 0. An instance with another secret or cluster name names none.
+func (a *Answer) NamedCluster() uint64 {
 	if foreign, ok := errors.AsType[*ForeignError](a.Err); ok {
 		return foreign.Cluster
 	}
@@ -30,12 +30,12 @@ func TwoClusters(answers []Answer) error {
 	var first *Answer
 	for i := range answers {
 		switch a := &answers[i]; {
-		case a.cluster() == 0:
+		case a.NamedCluster() == 0:
 		case first == nil:
 			first = a
-		case a.cluster() != first.cluster():
+		case a.NamedCluster() != first.NamedCluster():
 			return fmt.Errorf(TwoClustersText+": %s has %016x, and %s has %016x; stop all instances of the one whose tokens are lower",
-				first.Address, first.cluster(), a.Address, a.cluster())
+				first.Address, first.NamedCluster(), a.Address, a.NamedCluster())
 		}
 	}
 	return nil

@@ -3,7 +3,8 @@
 //	step := autopilot.Next(&state)                  // voters.go: the leader's next change
 //	verdict := autopilot.Founding(self, 0, answers) // founding.go: may a new cluster begin?
 //	plan, err := autopilot.Recovery(asked, gone, false) // recovery.go: may the survivors go on alone?
-//	reason, err := autopilot.MayTakeOver(record, self)  // arbiter.go: the same two questions, with an arbiter
+//
+// With an arbiter, package mandate answers the last two questions.
 //
 // Package instance observes, and carries the decisions out. A wrong observation cannot make
 // Next unsafe: each step is an ordinary change of the members, which the replica checks.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 )
 
 // A live recovery takes three steps. Each must succeed at all survivors before the next begins.
@@ -62,7 +64,7 @@ type Remains struct {
 	Log       Log     `json:"log"`
 	HasLeader bool    `json:"has_leader,omitempty"`
 	// Work comes from a member that cannot reach its arbiter, and may have served since it last could.
-	Work *Work `json:"work,omitempty"`
+	Work *workcopy.Copy `json:"work,omitempty"`
 }
 
 // Survivor is what came of asking one address.

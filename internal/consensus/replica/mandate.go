@@ -18,7 +18,7 @@ import (
 
 // With an arbiter, a member leads only under a mandate. Without one, it steps down and does not
 // campaign. So the rest of the code, and all clients, just see a cluster without a leader.
-// autopilot/arbiter.go has the rules that make this safe.
+// Package mandate has the rules that make this safe.
 
 // arbiterPatience is how long calls wait for the arbiter to record their TTL. Later ones are refused at once.
 const arbiterPatience = 2 * time.Second

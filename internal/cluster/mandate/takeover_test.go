@@ -1,0 +1,87 @@
+package mandate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+func TestReasonsForATakeover(t *testing.T) {
+	longer := recordOf(200, 9, func(r *Record) { r.Longest.Grace = time.Hour })
+	for name, c := range map[string]struct {
+		read *Record
+		c    Candidate
+		want TakeoverReason
+	}{
+		"missing for a moment":   {nil, Candidate{Unchanged: 8 * time.Second}, ""},
+		"missing":                {nil, Candidate{Unchanged: 9 * time.Second}, Bootstrap},
+		"missing, but met":       {nil, Candidate{Unchanged: time.Hour, KnowsCluster: true}, ""},
+		"deleted":                {nil, Candidate{Unchanged: 59 * time.Second, Known: recordOf(200, 9, closed)}, ""},
+		"deleted long ago":       {nil, Candidate{Unchanged: time.Minute, Known: recordOf(200, 9)}, Abandoned},
+		"within the grace":       {recordOf(200, 9), Candidate{Unchanged: 59 * time.Second}, ""},
+		"after the grace":        {recordOf(200, 9), Candidate{Unchanged: time.Minute}, Abandoned},
+		"within an older grace":  {longer, Candidate{Unchanged: time.Minute}, ""},
+		"off":                    {recordOf(200, 9, off, closed), Candidate{Unchanged: time.Hour}, ""},
+		"closed":                 {recordOf(200, 9, closed), Candidate{}, WasClosed},
+		"rolled back to closed":  {recordOf(100, 3, closed), Candidate{Known: recordOf(200, 9)}, ""},
+		"one of the pair":        {recordOf(200, 9, paired), Candidate{Alone: 2}, LastOfTwo},
+		"another than the pair":  {recordOf(200, 9, paired), Candidate{Alone: 3}, ""},
+		"rolled back to a pair":  {recordOf(200, 3, paired), Candidate{Alone: 2, Known: recordOf(200, 9)}, ""},
+		"no pair, and not alone": {recordOf(200, 9), Candidate{}, ""},
+	} {
+		c.c.Interval = 3 * time.Second
+		if got, err := MayTakeOver(c.read, c.c); got != c.want || (err == nil) != (got != "") {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestTakeoverYieldsToOthers(t *testing.T) {
+	other := func(r autopilot.Report, remains autopilot.Remains) autopilot.Survivor {
+		return autopilot.Survivor{Answer: autopilot.Answer{Report: r}, Remains: remains}
+	}
+	better := autopilot.Remains{Log: autopilot.Log{Term: 2, Index: 1}}
+	for _, c := range []struct {
+		reason TakeoverReason
+		other  autopilot.Survivor
+		want   string
+	}{
+		{Abandoned, other(autopilot.Report{Arbiter: 1}, better), "better log"},
+		{Abandoned, other(autopilot.Report{Arbiter: 1, ArbiterFails: true}, better), "<nil>"},
+		{Abandoned, other(autopilot.Report{Arbiter: 1}, autopilot.Remains{Log: autopilot.Log{Term: 1, Index: 5}}), "<nil>"},
+		{Abandoned, other(autopilot.Report{}, autopilot.Remains{HasLeader: true}), "connected to a leader"},
+		{WasClosed, other(autopilot.Report{Cluster: 8}, autopilot.Remains{}), "knows of a cluster"},
+		{Abandoned, autopilot.Survivor{Answer: autopilot.Answer{Err: context.DeadlineExceeded}}, "<nil>"},
+		{Bootstrap, autopilot.Survivor{Answer: autopilot.Answer{Err: context.DeadlineExceeded}}, "has not answered"},
+		{Bootstrap, autopilot.Survivor{Answer: autopilot.Answer{Err: errors.Join(syscall.ECONNREFUSED)}}, "<nil>"},
+		{Bootstrap, other(autopilot.Report{KnowsCluster: true}, autopilot.Remains{}), "knows of a cluster"},
+	} {
+		self := other(autopilot.Report{ID: 5, Arbiter: 1}, autopilot.Remains{Log: autopilot.Log{Term: 1, Index: 5}})
+		if err := Yields(5, c.reason, recordOf(200, 9), []autopilot.Survivor{c.other, self}); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s beside %+v: %v", c.reason, c.other, err)
+		}
+	}
+}
+
+func TestSuccessorIsAboveItsPredecessorWhateverTheClockSays(t *testing.T) {
+	read := recordOf(time.Now().UnixMicro(), 9, closed, paired)
+	for reason, pause := range map[TakeoverReason]time.Duration{Abandoned: usualTerms.TTL, WasClosed: time.Second, LastOfTwo: time.Millisecond} {
+		for _, clock := range []time.Time{time.Unix(0, 0), time.Now().AddDate(500, 0, 0)} {
+			got := Successor(read, read, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: clock}, Left: fsm.Survey{Pause: command.Span(time.Millisecond)}})
+			if lead := got.Generation - read.Tokens; lead < usualTerms.Grace.Microseconds() || lead > time.Hour.Microseconds() {
+				t.Errorf("at %v, the tokens rise by %d", clock, lead)
+			}
+			if got.Began.Pause != pause || got.Longest.TTL < pause || got.Pair.Has(1) || got.Closed.Node != 0 || got.Cluster != read.Cluster {
+				t.Errorf("%s: %+v", reason, got)
+			}
+		}
+	}
+}

@@ -15,14 +15,14 @@ func (v *tableView) Survey(now command.Time, isRecord func(lock, owner string, m
 		case !g.shared() && isRecord(g.id, g.owner, g.terms.pairs()):
 			s.Records = append(s.Records, fsm.Record{Lock: g.id, Owner: g.owner, Token: g.version, Left: left, Metadata: g.terms.pairs()})
 		default:
-			s.Lease = max(s.Lease, left)
+			s.NoteGrant(g.id, g.owner, left)
 		}
 		return true
 	}
 	v.locks.from("", note)
 	v.shares.Ascend(func(g lockRecord) bool { return note(&g) })
 	v.queue.Ascend(func(w waiter) bool {
-		s.Waiting = max(s.Waiting, w.ttl)
+		s.NoteWaiter(w.lock, w.ttl)
 		return true
 	})
 	return s

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // Check verifies the history against all [Rules]. It takes O(n log n) time in the number of
@@ -194,6 +196,9 @@ func (l *lock) take(x *index, i int) {
 
 // see sorts in what an answer shows.
 func (l *lock) see(x *index, i int, s *Sight) {
+	if s.Owner == input.TakeoverOwner { // it only keeps the lock for a holder that the cluster has forgotten
+		return
+	}
 	if s.Token > 0 {
 		l.show(x, i, s.Token, s.Owner, s.Held)
 		l.sights[len(l.sights)-1].seen = s

@@ -209,18 +209,18 @@ func TestOnlyTheFirstUseOfALongerTTLNeedsTheArbiter(t *testing.T) {
 			return err
 		}
 		begun := time.Now()
-		if check(t, acquire("first", time.Hour)); time.Since(begun) > time.Second || s.record().Longest.TTL != time.Hour {
+		if check(t, acquire("export", time.Hour)); time.Since(begun) > time.Second || s.record().Longest.TTL.Of("export") != time.Hour {
 			t.Fatalf("after %v, the record has %+v", time.Since(begun), s.record().Longest)
 		}
 		time.Sleep(time.Second)
 		s.outage(func() {
 			s.Kill(s.Settle()[0])
-			check(t, acquire("again", time.Hour))
-			err := acquire("longer", 2*time.Hour)
+			check(t, acquire("export", time.Hour))
+			err := acquire("export", 2*time.Hour)
 			s.says(fmt.Sprint(err), "must record a TTL above 1h")
 		})
 		s.Start("")
-		if time.Sleep(17 * arbiterGrace); s.record().Longest.TTL != usualTTL {
+		if time.Sleep(17 * arbiterGrace); s.record().Longest.TTL.Longest() != usualTTL {
 			t.Errorf("long after its last use, the record has %+v", s.record().Longest)
 		}
 	})

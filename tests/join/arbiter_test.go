@@ -2,10 +2,14 @@ package join
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -102,12 +106,31 @@ func (s *site) hold(c client.Client, lock string, ttl time.Duration) *client.Hel
 	s.t.Helper()
 	held, err := client.Hold(s.t.Context(), c, lock, client.WithTTL(ttl))
 	check(s.t, err)
+	s.releaseAtEnd(held)
+	return held
+}
+
+func (s *site) releaseAtEnd(held *client.Held) {
 	s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = held.Release(ctx) // it may be lost
 	})
-	return held
+}
+
+// awaitLock is hold, also while the cluster does not serve.
+func (s *site) awaitLock(c client.Client, lock string, limit time.Duration) *client.Held {
+	s.t.Helper()
+	for begun := time.Now(); ; time.Sleep(200 * time.Millisecond) {
+		held, err := client.Hold(s.t.Context(), c, lock, client.WithWait(5*time.Second))
+		if err == nil {
+			s.releaseAtEnd(held)
+			return held
+		}
+		if time.Since(begun) > limit {
+			s.t.Fatalf("no lock %q within %v: %v", lock, limit, err)
+		}
+	}
 }
 
 // keeps checks that a holder can go on renewing.
@@ -330,7 +353,8 @@ func TestStartAfterAStopWaitsForLeasesThatMayRun(t *testing.T) {
 		held := s.hold(s.remote, "long", 3*time.Minute)
 		s.Stop(s.Instances()...)
 		s.Start("")
-		if s.servesWithin(4 * time.Minute); held.Err() == nil {
+		s.servesWithin(5 * time.Second)
+		if s.awaitLock(s.remote, "long", 4*time.Minute); held.Err() == nil {
 			t.Error("a lock was granted while an unknown lease ran")
 		}
 	})
@@ -345,8 +369,8 @@ func TestHiddenClusterStopsBeforeItsSuccessorServes(t *testing.T) {
 			held := s.hold(old[1].Client(), "contended", ttl)
 			s.Arbiter().Cut(old...)
 			fresh := startHidden(s.Deployment, 3)
-			s.grantsWithin(arbiterGrace+ttl+25*time.Second, fresh[0].Client())
-			if next := s.hold(fresh[1].Client(), "contended", ttl); held.Err() == nil || next.Token() <= held.Token() {
+			s.grantsWithin(healTime, fresh[0].Client())
+			if next := s.awaitLock(fresh[1].Client(), "contended", ttl); held.Err() == nil || next.Token() <= held.Token() {
 				t.Fatalf("tokens %d and %d; the old holder has %v", held.Token(), next.Token(), held.Err())
 			}
 			s.says(s.health(old[0]), "cannot use the arbiter")
@@ -430,8 +454,10 @@ func TestTakeoverAddsFinishedWorkToAStaleLog(t *testing.T) {
 func TestCopyOfFinishedWorkIsBounded(t *testing.T) {
 	arbitrated(t, 1, func(t *testing.T, s *site) {
 		only := s.Instances()[0]
-		for n := range 200 {
-			_, err := client.Once(t.Context(), only.Client(), fmt.Sprintf("%0240d", n), time.Hour, func(context.Context, int64) error { return nil })
+		for range 400 {
+			incompressible := make([]byte, 180)
+			_, _ = rand.Read(incompressible)
+			_, err := client.Once(t.Context(), only.Client(), base64.RawURLEncoding.EncodeToString(incompressible), time.Hour, func(context.Context, int64) error { return nil })
 			check(t, err)
 		}
 		time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
@@ -517,31 +543,88 @@ func TestTakeoverKeepsTheWorkOfVotersThatHaveLostTheArbiter(t *testing.T) {
 	})
 }
 
-func TestForeignRecordIsNeverTakenOver(t *testing.T) {
-	otherSecret := func([]byte) [][]byte { return [][]byte{[]byte("another")} }
-	for want, change := range map[string]func(*site){
-		"another secret":  func(s *site) { s.rewrite(func(*mandate.Record) {}, otherSecret) },
-		"another cluster": func(s *site) { s.rewrite(func(r *mandate.Record) { r.ClusterName = "other" }, nil) },
-		"unreadable": func(s *site) {
-			s.Arbiter().Delete()
-			check(s.t, s.Arbiter().Store().Swap(s.t.Context(), "", []byte("text")))
-		},
-	} {
-		arbitrated(t, 1, func(t *testing.T, s *site) {
-			s.Stop(s.Instances()...)
-			change(s)
-			_, before, _ := s.Arbiter().Store().Load(t.Context())
-			i := s.Start("")
-			time.Sleep(healTime)
-			if _, after, _ := s.Arbiter().Store().Load(t.Context()); after != before {
-				t.Errorf("%s: the record was written", want)
+func TestSecondInstanceMayDieAtAnyMoment(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		only := s.Instances()[0]
+		held := s.hold(only.Client(), "kept", usualTTL)
+		for lifetime := time.Duration(0); lifetime < 1500*time.Millisecond; lifetime += testsize.Pick(110*time.Millisecond, 23*time.Millisecond) {
+			second := s.Start("")
+			time.Sleep(lifetime)
+			s.Kill(second)
+			s.grantsWithin(15*time.Second, only.Client())
+			time.Sleep(4 * time.Second)
+		}
+		check(t, held.Err())
+	})
+}
+
+func TestSecondInstanceToleratesAFailureAsSoonAsItIsReady(t *testing.T) {
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		for try := range testsize.Pick(4, 20) {
+			time.Sleep(5*time.Second + time.Duration(try)*37*time.Millisecond)
+			first, second := s.Instances()[0], s.Start("")
+			<-second.Ready()
+			s.Kill(first)
+			s.grantsWithin(15*time.Second, second.Client())
+		}
+	})
+}
+
+func TestTwoInstancesTolerateAFailureAfterAThirdHasDied(t *testing.T) {
+	arbitrated(t, 3, func(t *testing.T, s *site) {
+		voters := s.Settle()
+		held := s.hold(s.remote, "kept", usualTTL)
+		s.Kill(voters[2])
+		time.Sleep(15 * time.Second)
+		s.Kill(voters[0])
+		s.servesWithin(15 * time.Second)
+		s.keeps(held)
+	})
+}
+
+func TestTokensDoNotOutrunTheClock(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		for _, end := range []func(...*testcluster.Instance){s.Stop, s.Stop, s.Kill, s.Stop, s.Kill, s.Kill, s.Stop} {
+			end(s.Instances()...)
+			s.grantsWithin(healTime, s.Start("").Client())
+		}
+		s.Stop(s.Instances()...)
+		s.Arbiter().Delete()
+		s.grantsWithin(20*time.Second, s.Start("").Client())
+	})
+}
+
+func TestFiveHundredJobsOutliveAllInstances(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		var runs atomic.Int64
+		work := func(c client.Client, d time.Duration) {
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			defer cancel()
+			var all sync.WaitGroup
+			for n := range 500 {
+				all.Go(func() { // until ctx ends
+					_ = schedule.Run(ctx, c, fmt.Sprint("billing/tenant-", n, "/invoices"), "0 * * * *", func(context.Context, time.Time, int64) error { runs.Add(1); return nil })
+				})
 			}
-			s.says(s.health(i), want)
-			s.Arbiter().Delete() // the cure
-			s.token = 0
-			s.grantsWithin(20*time.Second, i.Client())
-		})
-	}
+			all.Wait()
+		}
+		time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour - 20*time.Second)))
+		work(s.Instances()[0].Client(), time.Minute)
+		time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
+		data, _, err := s.Arbiter().Store().Load(t.Context())
+		t.Logf("the record has %d bytes", len(data))
+		s.Kill(s.Instances()...)
+		next := s.Start("")
+		s.servesWithin(healTime)
+		records, unpacked := s.record().Work.Beyond(0, 0)
+		work(next.Client(), 20*time.Second)
+		if check(t, errors.Join(err, unpacked)); runs.Load() != 500 || len(records) != 500 {
+			t.Errorf("%d runs, %d records", runs.Load(), len(records))
+		}
+	})
 }
 
 func TestNewcomerDoesNotBootstrapBesideASilentAddress(t *testing.T) {

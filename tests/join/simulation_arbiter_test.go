@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -57,6 +58,8 @@ func simulateUnattended(t *testing.T, dice *rand.Rand) {
 		u.fill()
 		u.expectProgress()
 		u.loseRecord()
+		[]func(){u.failOver, u.receiveCopy}[dice.IntN(2)]()
+		u.expectProgress()
 	}
 }
 
@@ -188,4 +191,40 @@ func (u *unattended) loseRecord() {
 	}
 	u.Heal()
 	u.end(u.Stop, hidden)
+}
+
+// failOver loses a zone with the database's primary, and all writes from then on.
+func (u *unattended) failOver() {
+	u.Settle()
+	time.Sleep(shortGrace / 2)
+	// A failover must not lose the first record of a long TTL: see the guarantees.
+	for begun := time.Now(); u.recordedTTL("long") < longerTTL && time.Since(begun) < time.Minute; {
+		time.Sleep(time.Second)
+	}
+	s := site{Deployment: u.Deployment, t: u.t}
+	s.failOver(u.some(2), func() { time.Sleep(time.Duration(u.dice.Int64N(int64(3 * shortGrace)))) })
+	time.Sleep(time.Duration(u.dice.Int64N(int64(3 * shortGrace))))
+	u.Heal()
+	u.Arbiter().Heal()
+}
+
+func (u *unattended) recordedTTL(lock string) time.Duration {
+	s := site{Deployment: u.Deployment, t: u.t}
+	return s.record().Longest.TTL.Of(lock)
+}
+
+// receiveCopy replaces the record with that of another environment, which may have the same cluster ID.
+func (u *unattended) receiveCopy() {
+	u.Settle()
+	time.Sleep(shortGrace / 2)
+	s := site{Deployment: u.Deployment, t: u.t}
+	s.rewrite(func(r *mandate.Record) {
+		r.Cluster += uint64(u.dice.IntN(2))
+		r.Generation += []int64{-1_000_000, 1_000_000}[u.dice.IntN(2)]
+		r.Writer, r.Pair = "elsewhere.invalid:7101", mandate.Pair{}
+	}, nil)
+	if u.dice.IntN(2) == 0 {
+		u.adopt(u.Start(""))
+	}
+	time.Sleep(shortGrace)
 }

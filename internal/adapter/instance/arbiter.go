@@ -1,10 +1,10 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -15,14 +15,12 @@ import (
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
-	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/fsm"
-	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
-// This file renews the arbiter's record, and takeover.go begins and ends generations.
+// This file decides when an instance visits its arbiter, and what it does there. record.go reads and
+// writes the record, renewal.go renews it, takeover.go begins a generation, and closing.go ends one.
 // Package mandate has the rules.
 
 // maxConflicts is how often in a row other writers may come first before that counts as a failure.
@@ -38,9 +36,15 @@ type arbitration struct {
 	visitedAt time.Time // when that began
 	restUntil time.Time // see isDue
 
-	waitsSince      time.Time // for a leader, while it could elect one itself or hears no majority
-	leaderlessSince time.Time // its first renewal without a leader
-	logged          arbiterLog
+	// waitsSince is when it began to wait for a leader, while it could elect one itself or hears no majority.
+	waitsSince time.Time
+	// leaderlessSince is its first renewal without a leader. A quorum without a leader renews for two
+	// grace periods, to elect one. Then it stops, to allow a takeover.
+	leaderlessSince time.Time
+	// peers are the instances that the cluster had at the last renewal of the seat peersOf. See mayBeReplaced.
+	peers   []autopilot.Report
+	peersOf *seat
+	logged  arbiterLog
 }
 
 // position is where an instance stands. It visits the arbiter at once when that changes.
@@ -48,11 +52,13 @@ type position struct {
 	seat       *seat
 	generation int64
 	hasLeader  bool
+	isLeader   bool
 	renews     bool // it is a member of a cluster that has a quorum
 	alone      bool // it has waited long enough to go on without the other one of a pair
-	isLeader   bool
 	closing    bool
-	ttl        time.Duration // that the leader has recorded
+	// ttl and names stand for the TTLs that the leader has recorded. A follower's mandate should allow them, too.
+	ttl   time.Duration
+	names uint64
 }
 
 // arbitrate runs until the instance ends. Only an error of the disk ends the instance.
@@ -60,15 +66,17 @@ func (in *Instance) arbitrate() {
 	a := &arbitration{Instance: in}
 	for asked := false; in.life.Ctx.Err() == nil; {
 		k := in.currentState()
-		if at := a.locate(&k); asked || at != a.last || a.isDue(&k) {
+		at := a.locate(&k)
+		if asked || at != a.last || a.isDue(&k) {
 			a.last, a.visitedAt = at, time.Now()
 			err := a.visit()
 			if in.life.Ctx.Err() != nil {
 				return
 			}
+			a.noteOutcome(err)
 			a.restUntil = time.Now().Add(min(2*time.Since(a.visitedAt), a.grace()/4))
 			pause := in.interval / 5 // the node may ask again at once
-			if a.noteOutcome(err); err != nil {
+			if err != nil {
 				pause = a.renewalInterval() / 3
 			}
 			_ = in.life.Pause(in.life.Ctx, pause)
@@ -98,20 +106,27 @@ func (in *Instance) renewalInterval() time.Duration { return mandate.RenewalInte
 
 // locate also keeps the two timers of a member without a leader.
 func (a *arbitration) locate(k *knowledge) position {
-	at := position{seat: k.seat, generation: k.Generation, hasLeader: a.knowsLeader(k), closing: k.closing, ttl: k.view.Arbiter.TTL}
-	majority := false
+	at := position{
+		seat: k.seat, generation: k.Generation, hasLeader: a.knowsLeader(k), closing: k.closing,
+		ttl: k.view.Arbiter.TTL, names: k.view.Arbiter.Names,
+	}
+	nodeHasLeader, hasQuorum := false, false
 	if k.seat != nil && chans.IsClosed(a.unique) {
 		view := k.seat.loop.Leader()
-		at.isLeader, at.renews = view.Leads, view.Lead != 0
-		majority = at.renews || a.hearsMajority(k.seat)
+		at.isLeader, nodeHasLeader = view.Leads, view.Lead != 0
+		hasQuorum = nodeHasLeader || a.hearsMajority(k.seat)
 	}
 	now := time.Now()
-	if at.renews || !majority {
+
+	// A quorum without mandates has no leader, so it must renew without one. But it may be unable to elect one.
+	if nodeHasLeader || !hasQuorum {
 		a.leaderlessSince = time.Time{}
 	}
-	// A quorum without mandates has no leader, so it must renew without one. But it may be unable to elect one.
-	at.renews = majority && (a.leaderlessSince.IsZero() || now.Sub(a.leaderlessSince) < 2*a.grace())
-	if at.hasLeader || majority && a.mandateLeft(k) == 0 || a.waitsSince.IsZero() {
+	electionOverdue := !a.leaderlessSince.IsZero() && now.Sub(a.leaderlessSince) >= 2*a.grace()
+	at.renews = hasQuorum && !electionOverdue
+
+	lacksOnlyMandate := hasQuorum && a.mandateLeft(k) == 0
+	if at.hasLeader || lacksOnlyMandate || a.waitsSince.IsZero() {
 		a.waitsSince = now
 	}
 	at.alone = now.Sub(a.waitsSince) >= 2*a.reportTimeout()
@@ -119,37 +134,76 @@ func (a *arbitration) locate(k *knowledge) position {
 }
 
 func (a *arbitration) hearsMajority(s *seat) bool {
+	heard, voters := a.countHeardVoters(s)
+	return heard > voters/2
+}
+
+// countHeardVoters includes this instance. Both are 0 if the node does not answer.
+func (a *arbitration) countHeardVoters(s *seat) (heard, voters int) {
 	ctx, cancel := context.WithTimeout(a.life.Ctx, a.reportTimeout())
 	defer cancel()
 	if !s.loop.IsRunning() {
-		return false
+		return 0, 0
 	}
 	roster, err := loop.Look(ctx, s.loop, (*replica.Replica).KnownMembers)
 	if err != nil {
-		return false
+		return 0, 0
 	}
-	heard, own, contacts := 0, s.identity().Incarnation, a.contacts()
+	own, contacts := s.identity().Incarnation, a.contacts()
 	for _, m := range roster.Members {
 		if m.Voter && (m.Node == own || slices.ContainsFunc(contacts, func(c contact) bool { return c.Node == m.Node })) {
 			heard++
 		}
 	}
-	return heard > roster.Voters()/2
+	return heard, roster.Voters()
+}
+
+// mayBeReplaced reports whether another instance may have taken over, although the record does not show it.
+// That needs an outage that has outlasted the mandate, in which a failover has lost the takeover's writes.
+// And it needs an instance that has stayed with the old database, so one that this member does not hear.
+func (a *arbitration) mayBeReplaced(k *knowledge) bool {
+	if a.mandateLeft(k) > 0 || a.watch.SawWrite {
+		return false
+	}
+	if heard, voters := a.countHeardVoters(k.seat); heard < voters {
+		return true
+	}
+	contacts := a.heardWithin(2 * a.reportTimeout()) // non-members back off while there is no leader
+	isMissing := func(peer autopilot.Report) bool {
+		heard := peer.ID == k.ID || slices.ContainsFunc(contacts, func(c contact) bool { return c.ID == peer.ID })
+		return !heard && !peer.Closing
+	}
+	return a.peersOf == k.seat && slices.ContainsFunc(a.peers, isMissing)
 }
 
 func (a *arbitration) isDue(k *knowledge) bool {
-	since, r := time.Since(a.visitedAt), k.arbiter.known
+	since := time.Since(a.visitedAt)
+	awaitsFirstAnswer := !k.arbiter.proved && a.last.hasLeader
+	lacksMandate := k.seat != nil && a.mandateLeft(k) == 0
 	switch {
-	case k.arbiter.failure != nil, !k.arbiter.proved && a.last.hasLeader:
+	case k.arbiter.failure != nil, awaitsFirstAnswer:
 		return true
 	case a.last.renews && time.Now().Before(a.restUntil): // with a slow arbiter, one writer could keep the others out
 		return false
-	case a.last.isLeader && k.view.Voters() == 2 && r != nil && !r.Off && r.Pair == mandate.Pair{}:
+	case a.isInAHurry(k):
 		return since >= 2*a.interval
-	case a.last.isLeader, !a.last.hasLeader, k.seat != nil && a.mandateLeft(k) == 0:
+	case a.last.isLeader, !a.last.hasLeader, lacksMandate:
 		return since >= a.renewalInterval()
 	}
 	return k.seat != nil && since >= a.grace()/8 // a non-member needs no arbiter while it has a leader
+}
+
+// isInAHurry reports whether somebody waits for this instance's next visit. That lasts for seconds.
+func (a *arbitration) isInAHurry(k *knowledge) bool {
+	r := k.arbiter.known
+	if r == nil {
+		return false
+	}
+	if a.last.isLeader {
+		return k.view.Voters() == 2 && !r.Off && !r.Pair.IsComplete() // the second voter is not ready before the mark
+	}
+	awaitsRenewal := k.Confirmed != r.Generation && a.watch.Unchanged < 2*a.renewalInterval()
+	return !a.last.hasLeader && awaitsRenewal
 }
 
 // visit reads the record, and does what this instance's position calls for.
@@ -165,214 +219,69 @@ func (a *arbitration) visit() (err error) {
 
 func (a *arbitration) visitOnce() error {
 	read, version, err := a.loadRecord(a.life.Ctx)
-	if err != nil {
-		a.watch.Failed(0)
+	foreign, isForeign := errors.AsType[*mandate.Foreign](err)
+	if err != nil && !isForeign {
+		a.watch.Failed(time.Now())
 		return err
 	}
-	a.watch.Saw(version, time.Now(), 2*a.renewalInterval())
 	k := a.currentState()
+	a.watch.Saw(version, time.Now(), k.viewAt, a.grace())
 	at := a.locate(&k) // the answer may have taken long
+	if isForeign {
+		return a.replaceForeign(foreign, version, at, err)
+	}
+
+	if at.renews && !at.hasLeader && a.mayBeReplaced(&k) {
+		at.renews = false // unless the missing instance returns, the cluster heals by a takeover
+	}
 	m := a.member(&k)
-	next, own := mandate.Renewable(read, m, a.freshRecord(k.Cluster))
-	isPair := at.alone && read != nil && read.Pair != mandate.Pair{}
+	next, ours := mandate.Renewable(read, m, a.freshRecord(k.Cluster))
+	superseded := !ours && k.seat != nil && read != nil && k.Generation != 0 && read.Generation > k.Generation
+	mayGoOnAlone := at.alone && read != nil && read.Pair != mandate.Pair{}
+	restoresDeleted := k.seat != nil && read == nil && k.arbiter.known != nil
+	// An instance that turns the arbiter on must show that it can write, or its rollout must not go on.
+	firstContact, turningOff := !k.arbiter.proved, read != nil && !read.Off
+	cannotTurnOff := !ours && m.LeaderLacksArbiter && read != nil && k.seat == nil
 	switch {
-	case !own && k.seat != nil && read != nil && k.Generation != 0 && read.Generation > k.Generation:
+	case superseded:
 		a.setMandate(k.seat, clock.Mark{}, replica.Mandate{})
-	case own && !isPair && (at.renews || k.seat != nil && read == nil && k.arbiter.known != nil):
+	case ours && !mayGoOnAlone && (at.renews || restoresDeleted):
 		return a.renew(k.seat, version, &next, at)
-	case own && at.hasLeader && next.Off && (!k.arbiter.proved || read != nil && !read.Off): // a rollout must not go on if it cannot write
+	case ours && at.hasLeader && next.Off && (firstContact || turningOff):
 		return a.swap(a.life.Ctx, version, &next)
-	case !own && m.LeaderLacksArbiter && read != nil && k.seat == nil:
+	case cannotTurnOff:
 		return errors.New("the leader has no arbiter, but the record is of a later generation: if no other instances of this cluster run, delete the record")
 	}
 	if at.hasLeader {
 		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || read != nil })
 		return nil
 	}
-	return a.tryTakeover(read, version, at)
-}
-
-func (in *Instance) member(k *knowledge) mandate.Member {
-	m := mandate.Member{Generation: k.Generation, Roster: k.view.Index, Known: k.arbiter.known}
-	m.LeaderLacksArbiter = in.hasLeader(k) && k.view.Arbiter.Generation == 0
-	if m.Supersedes = k.arbiter.recovered; in.mandateLeft(k) > 0 {
-		m.Supersedes = k.Generation
-	}
-	if k.seat == nil {
-		m.Generation, m.Supersedes = k.view.Arbiter.Generation, 0
-		return m
-	}
-	m.Node = k.seat.identity().Incarnation
-	if slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Node == m.Node }) {
-		m.Generation = max(m.Generation, k.view.Arbiter.Generation)
-	}
-	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout())
-	defer cancel()
-	if roster, err := loop.Look(ctx, k.seat.loop, (*replica.Replica).KnownMembers); err == nil {
-		m.Roster = roster.Index
-	}
-	return m
-}
-
-func (in *Instance) ownTerms() mandate.Terms {
-	return mandate.Terms{Grace: in.cfg.ArbiterGrace, TTL: in.cfg.Node.Limits.DefaultTTL}
-}
-
-func (in *Instance) freshRecord(cluster uint64) mandate.Record {
-	return mandate.Record{ID: bootstrap.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.ownTerms()}
-}
-
-// renew writes the record, and gives the node its mandate.
-func (a *arbitration) renew(s *seat, version string, next *mandate.Record, at position) error {
-	var granted replica.Mandate
-	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
-		next.Began, next.Longest.TTL = manual, max(next.Longest.TTL, manual.Pause)
-	}
-	if err := a.review(s, next, &granted); err != nil {
-		return nil // the seat has ended or is stuck, which is no fault of the arbiter
-	}
-	before := a.life.Clock.Mark()
-	if err := a.swap(a.life.Ctx, version, next); err != nil || !at.renews {
-		return err
-	}
-	if !at.hasLeader && a.leaderlessSince.IsZero() {
-		a.leaderlessSince = time.Now()
-	}
-	kept, err := inTurn(a.Instance, func() (bool, error) { // on disk before the node can lead
-		if a.currentSeat() != s {
-			return false, nil
-		}
-		return true, a.store(func(s *state) { s.Generation = next.Generation })
-	})
-	if kept {
-		granted.Left, granted.TTL, granted.Tokens = next.Current.Grace-next.Current.Grace/100, next.Current.TTL, next.Tokens // less 1 % for clock drift
-		a.setMandate(s, before, granted)
-		a.hurry() // the next view tells the followers of a longer TTL
-	}
+	_, err = a.tryTakeover(read, version, at)
 	return err
 }
 
-// review adds what the node knows to a record that was read before. A leader's write may allow a change of the voters.
-func (a *arbitration) review(s *seat, next *mandate.Record, granted *replica.Mandate) error {
-	ctx, cancel := context.WithTimeout(a.life.Ctx, a.reportTimeout())
-	defer cancel()
-	confirming, stop := context.WithTimeout(ctx, a.reportTimeout()/2)
-	defer stop()
-	confirmed := s.loop.Leader().Leads && s.loop.CatchUp(confirming)
-	type seen struct {
-		replica.Review
-		tokens int64
-	}
-	v, err := loop.Look(ctx, s.loop, func(r *replica.Replica) (v seen) {
-		if v.tokens = max(r.Table().LastToken(), int64(r.Status().Commit)); confirmed {
-			v.Review = r.Review()
+// replaceForeign replaces another cluster's record once it is clear that nobody renews it. Until then it returns refusal.
+func (a *arbitration) replaceForeign(f *mandate.Foreign, version string, at position, refusal error) error {
+	k := a.currentState()
+	// Such an instance may have joined a cluster that needs no mandates, so a takeover could be a second cluster.
+	neverHadItsRecord := k.KnowsCluster && k.Arbiter == 0
+	switch {
+	case at.isLeader && k.arbiter.known != nil && f.IsUnattended(a.watch.Unchanged):
+		own, mayRepair := mandate.Renewable(nil, a.member(&k), mandate.Record{})
+		if !mayRepair || !a.confirmsLeadership(k.seat) {
+			return refusal
 		}
-		return v
-	})
-	if next.Tokens = max(next.Tokens, v.tokens); !v.Leads {
+		err := a.renew(k.seat, version, new(f.Replacement(own)), at)
+		if err == nil {
+			a.log.Warn("replaced a foreign record of the arbiter that nobody renewed; the database may have been refreshed from a copy", "reason", f.Cause)
+		}
+		return err
+	case at.hasLeader, neverHadItsRecord:
+		return refusal
+	}
+	abandoned := f.AsAbandoned(k.arbiter.known, a.freshRecord(cmp.Or(k.Cluster, bootstrap.RandomID())))
+	if tried, err := a.tryTakeover(abandoned, version, at); tried {
 		return err
 	}
-	if wall := time.Now().UnixMicro(); wall < fsm.MaxTokenFloor {
-		next.Tokens = max(next.Tokens, wall)
-	}
-	demand := mandate.LeaderState{RaftTerm: v.Term, Configured: a.ownTerms(), Asked: v.Asked, Survey: v.Table.Survey(v.Now, replica.IsRecord)}
-	a.ledger.Revise(next, &demand, time.Now())
-	next.Work = workcopy.Of(v.Term, v.Index, demand.Survey.Records)
-	enrolment, learnerUnknown := a.enrolment(v.Roster, s, next.ID)
-	if mandate.Mark(next, mandate.Pair{A: v.Pair[0], B: v.Pair[1]}, enrolment) && (next.Off || !learnerUnknown) {
-		granted.Term, granted.Roster = v.Term, v.Roster.Index
-	}
-	return nil
-}
-
-func (a *arbitration) enrolment(roster *membership.Roster, own *seat, record uint64) (e mandate.Enrolment, learnerUnknown bool) {
-	contacts := a.contacts()
-	for _, m := range roster.Members {
-		switch i := slices.IndexFunc(contacts, func(c contact) bool { return c.Node == m.Node }); {
-		case m.Node == 0 || m.Node == own.identity().Incarnation:
-		case i < 0:
-			e.NotReported++
-			learnerUnknown = learnerUnknown || !m.Voter
-		case contacts[i].Arbiter != record:
-			e.WithoutArbiter++
-		}
-	}
-	return e, learnerUnknown
-}
-
-// setMandate counts the mandate from before, with the time that the machine has been suspended since.
-func (in *Instance) setMandate(s *seat, before clock.Mark, m replica.Mandate) {
-	in.update(func(k *knowledge) {
-		k.arbiter.mandateOf, k.arbiter.mandateFrom, k.arbiter.mandate = s, before, m.Left
-		k.arbiter.manual, k.arbiter.recovered = mandate.Takeover{}, 0
-	})
-	s.loop.Do(func(r *replica.Replica) {
-		if m.Left > 0 {
-			m.Left -= in.life.Clock.Since(before)
-		}
-		r.SetMandate(m)
-	})
-}
-
-func (in *Instance) mandateLeft(k *knowledge) time.Duration {
-	if k.seat == nil || k.seat != k.arbiter.mandateOf || k.arbiter.mandate == 0 {
-		return 0
-	}
-	return max(0, k.arbiter.mandate-in.life.Clock.Since(k.arbiter.mandateFrom))
-}
-
-// requestLimit leaves time for a second request if the first one hangs at the end of an outage.
-func (in *Instance) requestLimit() time.Duration {
-	return in.stretch(min(in.grace()/8, 10*time.Second))
-}
-
-// loadRecord returns nil if there is no record.
-func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
-	defer cancel()
-	data, version, err := in.cfg.Arbiter.Load(ctx)
-	if err == nil {
-		r, err = mandate.OpenRecord(data, in.cfg.Sign)
-	}
-	if r != nil {
-		err = r.Foreign(in.currentState().Cluster, in.cfg.Node.ClusterName)
-	}
-	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
-		err = fmt.Errorf("%v: %w", named, err)
-	}
-	in.update(func(k *knowledge) {
-		if k.arbiter.unreadable = err != nil; err != nil || r == nil {
-			return
-		}
-		if k.Arbiter = r.ID; k.Cluster == 0 {
-			k.HeardOf = r.Cluster // for an operator's recovery
-		}
-		if known := k.arbiter.known; !known.IsAfter(r) || known.Cluster != r.Cluster {
-			k.arbiter.known = r
-		}
-	})
-	return r, version, err
-}
-
-// swap writes next, which nobody may change afterwards.
-func (in *Instance) swap(ctx context.Context, version string, next *mandate.Record) error {
-	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
-	defer cancel()
-	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), bootstrap.RandomID()
-	data, err := next.Seal(in.cfg.Sign)
-	if err == nil {
-		err = in.cfg.Arbiter.Swap(ctx, version, data)
-	}
-	if err != nil {
-		return err
-	}
-	in.update(func(k *knowledge) { k.arbiter.known, k.arbiter.proved, k.Arbiter = next, true, next.ID })
-	return nil
-}
-
-func (in *Instance) closeArbiter() error {
-	if store, ok := in.cfg.Arbiter.(io.Closer); ok {
-		return store.Close()
-	}
-	return nil
+	return refusal
 }

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -20,7 +24,9 @@ const takeoverNoted = time.Hour
 
 // arbiterState is what an instance knows of its arbiter.
 type arbiterState struct {
-	known *mandate.Record // the newest that it has seen
+	known    *mandate.Record // the newest that it has seen
+	lastRead *mandate.Record // or written
+	asked    bool            // its first read has ended
 	// proved: it has read the record, and written it if that is off. Until then it takes no seat.
 	proved     bool
 	unreadable bool // the last read has failed
@@ -28,6 +34,10 @@ type arbiterState struct {
 	failure      error // of the last visit
 	failingSince time.Time
 	obstacle     error // to a takeover
+
+	// A leader notes the locks that wait after a takeover, and the TTL for which all would wait if too many had long ones.
+	reserved map[string]time.Duration
+	overflow time.Duration
 
 	mandateOf   *seat
 	mandateFrom clock.Mark
@@ -40,8 +50,8 @@ type arbiterState struct {
 
 // arbiterLog is what the log has said about the arbiter.
 type arbiterLog struct {
-	warnedAt, leftOutAt time.Time
-	mandated, off       bool
+	warnedAt, leftOutAt, overflowAt time.Time
+	mandated, off                   bool
 }
 
 func (a *arbitration) noteOutcome(err error) {
@@ -95,6 +105,45 @@ func (a *arbitration) logChanges() {
 		l.leftOutAt = time.Now()
 		a.log.Warn("the arbiter has no room for all records of finished work; that work may repeat if all instances are lost", "left_out", r.Work.LeftOut)
 	}
+	if k.arbiter.overflow > 0 && time.Since(l.overflowAt) >= 10*warnInterval {
+		l.overflowAt = time.Now()
+		a.log.Warn("too many locks have a long TTL to record them by name; a takeover would pause all locks", "limit", fsm.MaxNamedLeases, "pause", k.arbiter.overflow)
+	}
+}
+
+// noteLongLeases keeps a leader's findings for its status. An older build's renewal drops the names, which is no overflow.
+func (a *arbitration) noteLongLeases(r *mandate.Record, s *mandate.LeaderState, allAreCurrent bool) {
+	overflow := max(r.Current.TTL.Others, s.Survey.Held.Others)
+	if overflow <= s.Configured.TTL.Others || !allAreCurrent {
+		overflow = 0
+	}
+	a.update(func(k *knowledge) { k.arbiter.reserved, k.arbiter.overflow = s.Survey.Reserved.ByName, overflow })
+}
+
+// longLeaseNotes are the leader's warnings about long TTLs.
+func (s *arbiterState) longLeaseNotes() (notes []string) {
+	if s.overflow > 0 {
+		notes = append(notes, fmt.Sprintf("more than %d locks have a long TTL, so a takeover would pause all locks for %v", fsm.MaxNamedLeases, s.overflow.Round(time.Second)))
+	}
+	var waiting []string
+	for _, lock := range slices.Sorted(maps.Keys(s.reserved)) {
+		name := strings.ReplaceAll(fmt.Sprintf("%.100q", lock), "; ", `;\x20`) // that separates the notes
+		waiting = append(waiting, fmt.Sprintf("%s for %v", name, s.reserved[lock].Round(time.Second)))
+	}
+	if waiting != nil {
+		notes = append(notes, "these locks wait for a holder from before the takeover, unless you release them by force: "+strings.Join(waiting, ", "))
+	}
+	return notes
+}
+
+// fingerprint changes with the locks and their TTLs. It is 0 without any.
+func fingerprint(ttls map[string]time.Duration) (sum uint64) {
+	for lock, ttl := range ttls {
+		h := fnv.New64a()
+		_, _ = fmt.Fprint(h, lock, " ", ttl) // it never fails
+		sum += h.Sum64()
+	}
+	return sum
 }
 
 // arbiterView is the summary of the record that this instance knows itself.
@@ -104,7 +153,8 @@ func (k *knowledge) arbiterView() protocol.Arbiter {
 		return protocol.Arbiter{}
 	}
 	return protocol.Arbiter{
-		Generation: k.Generation, TTL: r.Current.TTL, Paired: r.Pair != mandate.Pair{}, Off: r.Off, LeftOut: r.Work.LeftOut, Began: r.Began,
+		Generation: k.Generation, TTL: r.Current.TTL.Longest(), Names: fingerprint(r.Current.TTL.ByName),
+		Paired: r.Pair.IsComplete(), Off: r.Off, LeftOut: r.Work.LeftOut, Began: r.Began,
 	}
 }
 
@@ -177,7 +227,7 @@ func (in *Instance) arbiterNotes(k *knowledge) (notes []string) {
 	if t := v.Began; t.Lost() != "" && time.Since(t.At) < takeoverNoted {
 		notes = append(notes, fmt.Sprintf("%s took over at %s (%s), and may have lost %s", input.Printable(t.Instance, 100), t.At.Format(time.RFC3339), t.Reason, t.Lost()))
 	}
-	return notes
+	return append(notes, k.arbiter.longLeaseNotes()...)
 }
 
 func (in *Instance) arbiterMetrics(k *knowledge) *metrics.Arbiter {

@@ -22,8 +22,58 @@ type contact struct {
 	at     time.Time
 }
 
-// hear takes a question or an answer in, unless it refuses the sender.
-func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message) error {
+// hear takes a question or an answer in, unless it refuses the sender. dialled is true for an answer.
+func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message, dialled bool) error {
+	if err := in.checkSender(s, m); err != nil {
+		return err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	k, from := &in.mu.knowledge, m.From
+	if from.Cluster != 0 && k.Cluster != 0 && from.Cluster != k.Cluster {
+		return &autopilot.ForeignError{Cluster: from.Cluster, Text: fmt.Sprintf("%s belongs to cluster %016x, and %s to %016x", from.Name, from.Cluster, k.Name, k.Cluster)}
+	}
+	if from.ID == k.ID {
+		in.hearTwin(m)
+	}
+	if err := in.checkGeneration(k, from); err != nil {
+		return err
+	}
+	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
+	if k.Cluster == 0 {
+		k.HeardOf = cmp.Or(k.HeardOf, from.Cluster, from.HeardOf)
+	}
+	mayBeACopy := m.Process.ID != 0 && m.Process.Age == 0 // of a data directory; it must not replace the report of its original
+	uninvited := !dialled && in.isUninvited(k, from)
+	if from.ID == k.ID || mayBeACopy || uninvited {
+		return nil
+	}
+	if in.mu.heard[from.ID].Report != *from {
+		in.noteNews()
+	}
+	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
+	if m.View != nil {
+		in.hearView(from, m.View)
+	}
+	return nil
+}
+
+// hearView follows a leader, unless its view is outdated. in.mu is held.
+func (in *Instance) hearView(leader *autopilot.Report, v *protocol.View) {
+	k := &in.mu.knowledge
+	outdated := cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) < 0
+	if outdated || !in.mayFollow(leader, v) {
+		return
+	}
+	if v.Index > k.view.Index {
+		in.hurry()
+	}
+	k.Cluster, k.Pause, v.LeaderCloses = leader.Cluster, v.Pause, leader.Closing
+	k.Confirmed = max(k.Confirmed, v.Arbiter.Generation)
+	in.takeView(v)
+}
+
+func (in *Instance) checkSender(s raftlock.PeerStream, m *protocol.Message) error {
 	from := m.From
 	switch {
 	case membership.BadName(from.Name) != "" || from.Address == "" || len(from.Address) > membership.MaxAddressBytes:
@@ -33,37 +83,7 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message) error {
 	case m.ClusterName != in.cfg.Node.ClusterName:
 		return fmt.Errorf("%s belongs to cluster %.64q, and %s to %q", from.Name, m.ClusterName, in.Name(), in.cfg.Node.ClusterName)
 	}
-	if err := speaksFor(s, from.Name, from.Address); err != nil {
-		return err
-	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	k := &in.mu.knowledge
-	if from.Cluster != 0 && k.Cluster != 0 && from.Cluster != k.Cluster {
-		return &autopilot.ForeignError{Cluster: from.Cluster, Text: fmt.Sprintf("%s belongs to cluster %016x, and %s to %016x", from.Name, from.Cluster, k.Name, k.Cluster)}
-	}
-	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
-	if k.Cluster == 0 {
-		k.HeardOf = cmp.Or(k.HeardOf, from.Cluster, from.HeardOf)
-	}
-	if from.ID == k.ID {
-		in.hearTwin(m)
-	}
-	if from.ID == k.ID || m.Process.ID != 0 && m.Process.Age == 0 { // a copy must not replace the report of its original
-		return nil
-	}
-	if in.mu.heard[from.ID].Report != *from {
-		in.noteNews()
-	}
-	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
-	if v := m.View; v != nil && cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) >= 0 && in.mayFollow(from, v) {
-		if v.Index > k.view.Index {
-			in.hurry()
-		}
-		k.Cluster, k.Pause, v.LeaderCloses = from.Cluster, v.Pause, from.Closing
-		in.takeView(v)
-	}
-	return nil
+	return speaksFor(s, from.Name, from.Address)
 }
 
 // contacts returns the instances that were heard lately, the latest first.

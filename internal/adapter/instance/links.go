@@ -132,7 +132,12 @@ func (in *Instance) talk(ctx context.Context, c *protocol.Conversation, question
 	if err != nil {
 		return nil, err
 	}
-	return answer, in.hear(c.PeerStream, answer)
+	err = in.hear(c.PeerStream, answer, true)
+	hasBegunAGeneration := question.Step != nil && question.Step.Kind == protocol.StepInstall
+	if hasBegunAGeneration && errors.Is(err, errOtherGeneration) {
+		err = nil
+	}
+	return answer, err
 }
 
 // survey asks all addresses at once. If one answer is enough, the other questions fail.

@@ -91,6 +91,7 @@ func (p *pilot) collect() bool {
 func (in *Instance) observe(k *knowledge, seen replica.Contacts) *autopilot.State {
 	state := &autopilot.State{
 		Want: in.cfg.Voters, Grace: in.stretch(in.cfg.Grace), ReportTimeout: in.reportTimeout(), Leader: k.Name, Instances: []autopilot.Report{*in.report(k)},
+		MayPair: k.arbiter.known != nil && !k.arbiter.known.Off && k.arbiter.failure == nil,
 	}
 	for _, c := range in.contacts() {
 		state.Instances = append(state.Instances, c.Report)

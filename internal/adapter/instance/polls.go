@@ -135,8 +135,8 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	for _, s := range in.unheardVoters(k) {
 		urgent[s.Address] = false
 	}
-	if r := k.arbiter.known; r != nil && !led { // DNS may not list it yet
-		urgent[r.Writer] = false
+	if !led { // DNS may not list it yet
+		urgent[k.liveWriter()] = false
 	}
 	urgent[k.view.Leader] = led
 	if late {

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 )
 
 // holdsBack reports whether an instance must not call itself ready yet. A deployment would then
@@ -19,7 +20,9 @@ func holdsBack(v *protocol.View, r *autopilot.Report) bool {
 	place, listed := v.Seat(r.Name)
 	votes := place.Voter && place.Node == r.Node
 	if v.Voters() < autopilot.MinVoters { // that is enough only if all instances vote
-		return !votes || v.Next.Reason != autopilot.NoSuccessor || v.Protocol < autopilot.Protocol
+		usesArbiter := v.Arbiter.Generation != 0 && !v.Arbiter.Off
+		awaitsPair := v.Voters() == 2 && usesArbiter && !v.Arbiter.Paired
+		return !votes || awaitsPair || v.Next.Reason != autopilot.NoSuccessor || v.Protocol < autopilot.Protocol
 	}
 	return listed && !votes
 }
@@ -29,7 +32,10 @@ func (in *Instance) report(k *knowledge) *autopilot.Report {
 		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
 		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: k.Recovery.Stopped || k.Cluster == 0 && k.conflict != "" || in.awaitsArbiter(k) != "",
-		Arbiter: k.Arbiter, ArbiterFails: k.arbiter.unreadable,
+		Arbiter: k.Arbiter, ArbiterFails: k.arbiter.unreadable, Generation: in.ownGeneration(k),
+	}
+	if in.cfg.Arbiter != nil {
+		r.RecordFormat = mandate.RecordFormat
 	}
 	if k.seat != nil {
 		place, _ := k.view.Seat(k.Name)
@@ -66,7 +72,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 	for ; err == nil; frame, err = c.Listen() {
 		question, refused := in.admit(s, frame)
 		if refused != nil {
-			in.refusals.Warn(in.log, time.Now(), "rejected another instance; check its configuration", "reason", refused)
+			in.logRefusal(refused)
 			refuse(s, in.refusal(refused))
 			return
 		}
@@ -82,6 +88,14 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 		}
 		idle.Reset(2 * in.reportTimeout())
 	}
+}
+
+func (in *Instance) logRefusal(why error) {
+	if errors.Is(why, errOtherGeneration) { // no setting is wrong
+		in.log.Debug("rejected another instance", "reason", why)
+		return
+	}
+	in.refusals.Warn(in.log, time.Now(), "rejected another instance; check its configuration", "reason", why)
 }
 
 func (in *Instance) refusal(why error) *protocol.Message {
@@ -110,7 +124,7 @@ func (in *Instance) admit(s raftlock.PeerStream, frame []byte) (_ *protocol.Mess
 		err = speaksFor(s, in.Name(), in.address())
 	default:
 		question.View = nil // only an instance that was dialled is believed
-		err = in.hear(s, question)
+		err = in.hear(s, question, false)
 	}
 	if err == nil {
 		trust(s)

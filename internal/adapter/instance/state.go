@@ -50,6 +50,9 @@ type state struct {
 	// Arbiter is the ID of the record that it has read last. Generation is that of its seat; 0 if that is not known.
 	Arbiter    uint64 `json:"arbiter,string,omitempty"`
 	Generation int64  `json:"generation,string,omitempty"`
+	// Confirmed is the newest generation that is known to be of this environment: the instance has written
+	// its record, has seen that renewed, or has followed its leader.
+	Confirmed int64 `json:"confirmed,string,omitempty"`
 	// NeedsMandate: its seat has run with an arbiter. The others rely on that, also after a restart.
 	NeedsMandate bool `json:"needs_mandate,omitempty"`
 }
@@ -73,7 +76,7 @@ func (in *Instance) load() (seated bool, err error) {
 		return false, fmt.Errorf("%w: it belongs to a member with an arbiter: set Arbiter again, or start this instance with an empty directory", raftlock.ErrWrongCluster)
 	}
 	if in.cfg.Arbiter == nil {
-		s.Arbiter = 0
+		s.Arbiter, s.Confirmed = 0, 0
 	}
 	if !s.Discard {
 		if member, err = in.cfg.Disk.Member(); err != nil {

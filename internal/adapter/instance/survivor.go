@@ -192,7 +192,7 @@ func (in *Instance) runningLog(k *knowledge) (autopilot.Log, error) {
 func (in *Instance) install(step *protocol.RecoveryStep) error {
 	options, generation := logstate.Options{Now: time.Now(), Pause: &step.Pause, TokenAbove: step.TokenAbove}, int64(0)
 	if r := in.currentState().arbiter.known; r != nil && r.Cluster == step.Cluster {
-		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), r.Work.Beyond(in.stoppedLog.Term, in.stoppedLog.Index)
+		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), in.workBeyond(r, &in.stoppedLog)
 		began := mandate.Takeover{Reason: mandate.Manual, Instance: in.Name(), At: options.Now.UTC(), Pause: step.Pause, FromLog: in.stoppedLog.Index != 0}
 		// TokenAbove covers the survivors' rosters. The operator has not vouched for a later generation, unless they know none.
 		if r.Generation <= step.TokenAbove || in.stored.Roster == 0 && in.stoppedLog.Index == 0 {
@@ -222,6 +222,7 @@ func (in *Instance) beginGeneration(cluster uint64, generation int64, options lo
 	}
 	return in.endRecovery(func(s *state) {
 		s.KnowsCluster, s.Cluster, s.Generation, s.Pause, s.Discard = true, cluster, generation, *options.Pause, false
+		s.Confirmed = max(s.Confirmed, generation)
 	})
 }
 

@@ -1,10 +1,10 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock"
@@ -23,57 +23,66 @@ import (
 
 // A takeover is a live recovery by one instance. The arbiter's compare-and-swap replaces the
 // promises of the others: they can get no mandate afterwards, and follow the new leader.
+//
+// The instance stops its node, so that its log is final. It claims the next generation with one write
+// of the record. Then it becomes that generation's only voter, or resumes its seat if the claim has failed.
 
-const (
-	// claimTries is how often an instance asks whether its takeover was written.
-	claimTries = 5
-	// closeLimit is how long a voter that has stopped tries to mark the record as closed.
-	closeLimit = 3 * time.Second
-)
+// claimTries is how often an instance asks whether its takeover was written.
+const claimTries = 5
 
 // tryTakeover begins a generation if the rules allow it. Otherwise it notes what the instance waits for.
-func (a *arbitration) tryTakeover(read *mandate.Record, version string, at position) error {
+func (a *arbitration) tryTakeover(read *mandate.Record, version string, at position) (tried bool, _ error) {
 	k := a.currentState()
-	c := mandate.Candidate{Known: k.arbiter.known, Unchanged: a.watch.Unchanged, Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster}
+	fresh := a.freshRecord(bootstrap.RandomID())
+	fresh.Longest.TTL.Others = a.cfg.InitPause
+
+	reason, obstacle := mandate.MayTakeOver(read, a.candidate(&k, read, at))
+	var asked []autopilot.Survivor
+	onlyDelaysItsEnd := k.closing && (k.seat == nil || reason == mandate.WasClosed)
+	switch {
+	case obstacle != nil:
+	case !chans.IsClosed(a.unique), onlyDelaysItsEnd:
+		obstacle = errors.New("this instance is starting or stopping")
+	case reason != mandate.LastOfTwo:
+		asked = a.findSurvivors()
+		obstacle = mandate.Yields(k.ID, reason, cmp.Or(read, k.arbiter.known, &fresh), asked)
+	}
+	a.update(func(k *knowledge) { k.arbiter.obstacle = obstacle })
+	if obstacle != nil {
+		return false, nil
+	}
+
+	from, err := inTurn(a.Instance, a.stopForTakeover)
+	if err != nil || from == nil {
+		return true, err
+	}
+	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
+	next, pause := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Random: bootstrap.RandomID()})
+	next.Work = mandate.NewestWork(next.Work, asked)
+	switch {
+	case reason == mandate.LastOfTwo && !read.Pair.Describes(from.node, from.log.Seats):
+		err = errors.New("the record names a pair, but the voters have changed since")
+	case next.Generation > fsm.MaxTokenFloor:
+		err = errors.New("the recorded tokens are out of range")
+	default:
+		err = a.claim(version, &next)
+	}
+	if err != nil && !errors.Is(err, arbiter.ErrConflict) {
+		a.watch.Failed(time.Now()) // also, an arbiter that takes no writes has kept the cluster from renewing
+	}
+	_, ended := inTurn(a.Instance, func() (bool, error) { return true, a.finishTakeover(from, &next, pause, err == nil) })
+	return true, errors.Join(err, ended)
+}
+
+func (a *arbitration) candidate(k *knowledge, read *mandate.Record, at position) mandate.Candidate {
+	c := mandate.Candidate{
+		Known: k.arbiter.known, Unchanged: a.watch.Unchanged, TrustsPair: a.watch.TrustsPair(k.viewAt), TrustsClosed: a.watch.TrustsClosed(),
+		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster,
+	}
 	if at.alone && read != nil && read.Generation == k.Generation {
 		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended
 	}
-	reason, obstacle := mandate.MayTakeOver(read, c)
-	var asked []autopilot.Survivor
-	fresh := a.freshRecord(bootstrap.RandomID())
-	fresh.Longest.TTL = a.cfg.InitPause
-	switch {
-	case obstacle != nil:
-	case !chans.IsClosed(a.unique), k.closing && (k.seat == nil || reason == mandate.WasClosed):
-		obstacle = errors.New("this instance is starting or stopping")
-	case reason != mandate.LastOfTwo:
-		record := &fresh
-		if reason != mandate.Bootstrap {
-			record = k.arbiter.known
-		}
-		asked = a.findSurvivors()
-		obstacle = mandate.Yields(k.ID, reason, record, asked)
-	}
-	if a.update(func(k *knowledge) { k.arbiter.obstacle = obstacle }); obstacle != nil {
-		return nil
-	}
-	from, err := inTurn(a.Instance, a.stopForTakeover)
-	if err != nil || from == nil {
-		return err
-	}
-	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
-	next := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Index: from.log.Index, Left: from.survey, Random: bootstrap.RandomID()})
-	next.Work = mandate.NewestWork(next.Work, asked)
-	if reason == mandate.LastOfTwo && from.node != c.Alone || next.Generation > fsm.MaxTokenFloor {
-		err = errors.New("this instance has changed its role, or the recorded tokens are out of range")
-	} else {
-		err = a.claim(version, &next)
-	}
-	if err != nil {
-		a.watch.Failed(3 * c.Interval) // an arbiter that takes no writes has kept the cluster from renewing, too
-	}
-	_, ended := inTurn(a.Instance, func() (bool, error) { return true, a.finishTakeover(from, &next, err == nil) })
-	return errors.Join(err, ended)
+	return c
 }
 
 // ownNode is the raft id of the running or stopped node; 0 if there is none.
@@ -90,6 +99,7 @@ type remains struct {
 	stopped bool   // its node ran before
 	node    uint64
 	log     autopilot.Log
+	last    int64 // the highest index or token
 	survey  fsm.Survey
 }
 
@@ -115,7 +125,7 @@ func (in *Instance) stopForTakeover() (*remains, error) {
 	if err != nil {
 		return nil, fmt.Errorf("take over: %w", err)
 	}
-	from.survey = surveyOf(s)
+	from.survey, from.last = surveyOf(s), max(int64(from.log.Index), s.Table.LastToken())
 	return from, nil
 }
 
@@ -132,16 +142,16 @@ func surveyOf(s *logstate.State) fsm.Survey {
 }
 
 // claim writes a generation's first record, and finds out what has come of a write without an answer.
+// It does not write again: the database may have failed over meanwhile, and lost another instance's claim.
 // After an error, nobody installs that generation. If its record still lands, it is abandoned.
-func (a *arbitration) claim(version string, next *mandate.Record) (err error) {
-	for range claimTries {
-		if err = a.swap(a.life.Ctx, version, next); err == nil {
-			return nil
-		}
-		switch read, now, failed := a.loadRecord(a.life.Ctx); {
+func (a *arbitration) claim(version string, next *mandate.Record) error {
+	err := a.swap(a.life.Ctx, version, next)
+	for try := 0; err != nil && try < claimTries; try++ {
+		read, now, failed := a.loadRecord(a.life.Ctx)
+		switch {
 		case failed == nil && read != nil && read.Generation == next.Generation:
 			return nil
-		case failed == nil && now != version:
+		case errors.Is(err, arbiter.ErrConflict), failed == nil && now != version:
 			return arbiter.ErrConflict
 		}
 		_ = a.life.Pause(a.life.Ctx, a.renewalInterval()/3)
@@ -151,10 +161,12 @@ func (a *arbitration) claim(version string, next *mandate.Record) (err error) {
 
 // finishTakeover makes this instance the only voter of the generation that it has claimed.
 // Without a claim, its node goes on.
-func (in *Instance) finishTakeover(from *remains, r *mandate.Record, claimed bool) error {
+func (in *Instance) finishTakeover(from *remains, r *mandate.Record, pause fsm.Leases, claimed bool) error {
 	k := in.currentState()
+	hasMovedOn := k.Recovery.ID != from.attempt || k.seat != nil // it has followed a leader, or an operator's recovery
+	joinedAnotherCluster := k.Cluster != 0 && k.Cluster != r.Cluster
 	switch {
-	case k.Recovery.ID != from.attempt || k.seat != nil || k.Cluster != 0 && k.Cluster != r.Cluster && claimed:
+	case hasMovedOn, claimed && joinedAnotherCluster:
 		return nil
 	case !claimed && from.stopped:
 		if err := in.endRecovery(func(*state) {}); err != nil {
@@ -164,78 +176,41 @@ func (in *Instance) finishTakeover(from *remains, r *mandate.Record, claimed boo
 	case !claimed:
 		return nil
 	}
-	t := r.Began
 	log := in.stoppedLog
 	if k.Generation == 0 { // a restore gives a log the highest indexes, however old the backup is
 		log = autopilot.Log{}
 	}
-	options := logstate.Options{Now: time.Now(), Pause: &t.Pause, Floor: r.Generation, Records: r.Work.Beyond(log.Term, log.Index)}
+	options := logstate.Options{Now: time.Now(), Pause: &pause.Others, Reserved: pause.ByName, Floor: r.Generation, Records: in.workBeyond(r, &log)}
 	in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = mandate.Takeover{}, 0 })
 	if err := in.beginGeneration(r.Cluster, r.Generation, options); err != nil {
 		return fmt.Errorf("take over: %w", err)
 	}
-	in.cfg.Audit.Info("takeover", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "generation", r.Generation,
-		"reason", t.Reason, "pause", t.Pause, "job_records", len(options.Records), "may_have_lost", t.Lost())
-	if t.Lost() != "" {
-		in.log.Warn("took over the cluster; it grants no locks until the recovery pause ends", "reason", t.Reason, "pause", t.Pause, "may_have_lost", t.Lost())
-	}
+	in.logTakeover(r, len(options.Records))
 	return in.openSeat(nil, false)
 }
 
-// markClosed lets the next instance start at once, if this one was the only voter. Its node has ended.
-func (in *Instance) markClosed() error {
-	k := in.currentState()
-	if k.Generation == 0 || k.seat == nil || !k.closing || in.Err() != nil {
-		return nil
-	}
-	if !chans.IsClosed(k.seat.node.Done()) {
-		return errors.New("the node has not stopped in time")
-	}
-	s, err := in.readLog()
+// workBeyond returns the record's copy of finished work, if that is newer than the log.
+func (in *Instance) workBeyond(r *mandate.Record, log *autopilot.Log) []fsm.Record {
+	records, err := r.Work.Beyond(log.Term, log.Index)
 	if err != nil {
-		return err
+		in.log.Warn("the arbiter's copy of finished work is damaged; that work may repeat", "error", err)
 	}
-	if own := s.Header.Members.ByNode(k.seat.identity().Incarnation); own == nil || !own.Voter || s.Header.Members.Voters() != 1 {
-		return nil
-	}
-	left := surveyOf(s)
-	closed := mandate.Closed{Node: k.seat.identity().Incarnation, Pause: time.Duration(max(left.Lease, left.Pause))}
-	ctx, cancel := context.WithTimeout(context.Background(), in.stretch(closeLimit))
-	defer cancel()
-	for err = arbiter.ErrConflict; errors.Is(err, arbiter.ErrConflict) && ctx.Err() == nil; {
-		read, version, failed := in.loadRecord(ctx)
-		if failed != nil {
-			return failed
-		}
-		next, own := mandate.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
-		if !own {
-			return nil
-		}
-		next.Closed, next.Pair = closed, mandate.Pair{}
-		next.Tokens = max(next.Tokens, s.Table.LastToken(), int64(s.Header.Index))
-		next.Work = workcopy.Of(s.Header.Term, s.Header.Index, left.Records)
-		err = in.swap(ctx, version, &next)
-	}
-	if err == nil {
-		in.cfg.Audit.Info("arbiter", "instance", in.Name(), "event", "closed", "next_pause", closed.Pause)
-	}
-	return err
+	return records
 }
 
-// mayCloseAlone reports whether the only voter has no reason to wait for a successor: no instance
-// could become one, and the arbiter can keep all that matters.
-func (in *Instance) mayCloseAlone(ctx context.Context) bool {
-	k := in.currentState()
-	r := k.arbiter.known
-	if !k.resigns || k.seat == nil || r == nil || r.Off || r.Work.LeftOut > 0 || k.arbiter.failure != nil {
-		return false
+func (in *Instance) logTakeover(r *mandate.Record, jobRecords int) {
+	t := r.Began
+	in.cfg.Audit.Info("takeover", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "generation", r.Generation,
+		"reason", t.Reason, "pause", t.Pause, "job_records", jobRecords, "may_have_lost", t.Lost())
+	if t.Lost() != "" {
+		in.log.Warn("took over the cluster; it grants no locks until the recovery pause ends",
+			"reason", t.Reason, "pause", t.Pause, "locks_that_wait_longer", t.Reserved, "may_have_lost", t.Lost())
 	}
-	// A voter that was just removed must hear of that, or it would wait for its own timeout.
-	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), func(c contact) bool { return c.Node != 0 || !c.Closing }) {
-		return false
-	}
-	left, err := k.seat.survey(ctx)
-	return err == nil && left.Lease == 0
+}
+
+// mayPack reports whether the leader has found that all instances read a packed copy of finished work.
+func (k *knowledge) mayPack() bool {
+	return k.arbiter.known != nil && k.arbiter.known.Work.Packed != nil
 }
 
 // unsavedWork is for an instance that takes over, although this one has the better log.
@@ -247,7 +222,7 @@ func (in *Instance) unsavedWork(k *knowledge, log *autopilot.Log) *workcopy.Copy
 	if err != nil {
 		return nil
 	}
-	return new(workcopy.Of(log.Term, log.Index, left.Records))
+	return new(workcopy.Of(log.Term, log.Index, left.Records, k.mayPack()))
 }
 
 func (s *seat) survey(ctx context.Context) (fsm.Survey, error) {

@@ -38,6 +38,8 @@ type Options struct {
 	Floor int64
 	// Records are newer than the log.
 	Records []fsm.Record
+	// Reserved are single locks that wait for longer than Pause.
+	Reserved map[string]time.Duration
 	// DryRun only reports. Reading a directory still repairs a torn log, as a start does.
 	DryRun bool
 }
@@ -100,6 +102,11 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 		Format: s.Header.Format, Cluster: s.Header.Cluster, Index: index, Term: term,
 		Conf: snapshot.Conf{Voters: []uint64{self.NodeID}},
 	}}
+	if len(o.Reserved) > 0 {
+		// The first Recovered has dropped the waiters, and the second keeps callers from acquiring the reserved grants again.
+		fsm.Reserve(next.Table, s.Header.Format, o.Reserved, o.Now.UnixMicro())
+		next.Table = next.Table.Recovered(r.TokenFloor)
+	}
 	next.Header.Members, r.Others = vacated(&s.Header.Members, name, self, index)
 	r.Held = next.Table.HeldCount()
 	if r.Pause > 0 {

@@ -31,14 +31,16 @@ type View struct {
 	Arbiter Arbiter `json:"arbiter,omitzero"`
 }
 
-// Arbiter is a summary of an mandate.Record.
+// Arbiter is a summary of a mandate.Record.
 type Arbiter struct {
-	Generation int64            `json:"generation,string"`
-	TTL        time.Duration    `json:"ttl_ns"`
-	Paired     bool             `json:"paired,omitempty"`
-	Off        bool             `json:"off,omitempty"`
-	LeftOut    int              `json:"left_out,omitempty"`
-	Began      mandate.Takeover `json:"began,omitzero"`
+	Generation int64         `json:"generation,string"`
+	TTL        time.Duration `json:"ttl_ns"`
+	// Names changes with the locks that may have a longer TTL than the others.
+	Names   uint64           `json:"names,string,omitempty"`
+	Paired  bool             `json:"paired,omitempty"`
+	Off     bool             `json:"off,omitempty"`
+	LeftOut int              `json:"left_out,omitempty"`
+	Began   mandate.Takeover `json:"began,omitzero"`
 }
 
 // Seat finds the seat of that name.

@@ -36,6 +36,8 @@ const (
 	DoneSuffix = ":done"
 	// JobOwner is the ClientID of the locks that store the state of scheduled jobs.
 	JobOwner = "schedule"
+	// TakeoverOwner holds the locks that wait after a takeover. No work runs under its grants, so their tokens mean nothing.
+	TakeoverOwner = "raftlock:takeover"
 	// UntilKey is in the metadata of the record of Once. It says when the work may run again.
 	UntilKey = "once_until"
 	// LeadKey is in the metadata of Lead's calls. They are meant to wait for a long time.

@@ -41,6 +41,10 @@ type Report struct {
 	// Arbiter is the ID of the record that it uses; 0 without one. ArbiterFails: it cannot read that now.
 	Arbiter      uint64 `json:"arbiter,string,omitempty"`
 	ArbiterFails bool   `json:"arbiter_fails,omitempty"`
+	// RecordFormat is the newest format of that record which it reads. It is 0 without an arbiter, and
+	// in builds that read only format 1. Generation is the one that it takes for its cluster's, or 0.
+	RecordFormat int   `json:"record_format,omitempty"`
+	Generation   int64 `json:"generation,string,omitempty"`
 }
 
 // OldestProtocol is the version that all these instances know.

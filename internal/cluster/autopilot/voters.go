@@ -19,7 +19,9 @@ type State struct {
 	Grace         time.Duration // a voter that is silent for so long is dead
 	ReportTimeout time.Duration // an instance that runs is heard within this time
 	Leader        string
-	Seats         []Seat
+	// MayPair is true while an arbiter would let either of two voters go on alone.
+	MayPair bool
+	Seats   []Seat
 	// Instances have reported lately. Of equal candidates, the first one is chosen.
 	Instances []Report
 }
@@ -97,9 +99,10 @@ func (s Step) Why() string {
 }
 
 // Next returns the leader's next step. It adds before it removes, and removes silent voters
-// before live ones, so a live majority stays. It goes below MinVoters in only two cases. A voter
-// has resigned, so its vote is about to be lost for good. Or a silent voter's name is back with an
-// empty disk: it loses its vote until it has caught up. A voter that may stay is removed only
+// before live ones, so a live majority stays. It goes below MinVoters in only three cases. A voter
+// has resigned, so its vote is about to be lost for good. A silent voter's name is back with an
+// empty disk: it loses its vote until it has caught up. Or one of three is dead, and the other two
+// would survive a failure as a pair. A voter that may stay is removed only
 // while one that answers stays, too.
 func Next(s *State) Step {
 	newcomer := s.newcomerStep()
@@ -127,6 +130,8 @@ func Next(s *State) Step {
 	case spared:
 		return Step{Action: Wait, Name: voters[0].Name, Reason: Silent, About: voters[0].Name}
 	case need.Reason != TooFew && len(voters) > MinVoters:
+		return s.remove(voters)
+	case need.Reason == Dead && len(voters) == MinVoters && s.MayPair:
 		return s.remove(voters)
 	case need.Reason == DiskLost:
 		return voters[0].step(Replace)

@@ -47,6 +47,16 @@ func TestNext(t *testing.T) {
 	}
 }
 
+func TestDeadThirdVoterGoesOnlyIfTheOthersMayPair(t *testing.T) {
+	for words, want := range map[string]Action{"V V D": Remove, "V V S": Wait, "V V D F": Add, "C C D": Wait} {
+		s := stateOf(3, strings.Fields(words)...)
+		without := Next(s)
+		if s.MayPair = true; Next(s).Action != want || without.Action == Remove {
+			t.Errorf("%s: %+v, and %+v without an arbiter", words, Next(s), without)
+		}
+	}
+}
+
 func TestNoRemovalCostsTheMajorityOrTheThirdVoter(t *testing.T) {
 	others := testsize.Pick(4, 5)
 	for n := range 4 << (3 * others) { // all states

@@ -1,21 +1,40 @@
 // Package mandate has the rules by which a cluster uses its arbiter. They are pure functions.
-// Package instance observes, and carries the decisions out.
+// Package instance observes, and carries the decisions out. mandate.pml checks them with Spin.
 //
 // An arbiter is one record that instances change by compare-and-swap. It decides what an operator
-// would decide with init and recover. mandate.pml checks these rules.
+// would decide with init and recover. Each bootstrap or recovery begins a generation of the cluster.
+// An instance that begins one without an operator takes over.
 //
 //  1. A member leads only under a mandate. It gets one by renewing the record of its generation.
 //     The mandate lasts for the grace period, counted from before the write. Each member has its
-//     own, so a failover needs no arbiter. A member without a quorum stops renewing.
-//  2. A longer TTL is recorded before it is granted. The bound falls only when no mandate or lease
-//     can rely on it any more.
+//     own, so a leader change needs no arbiter. A member without a quorum stops renewing. See Renewable.
+//  2. A TTL above the default is recorded before it is granted, with the name of its lock. The bound
+//     falls only when no mandate or lease can rely on it any more. See Ledger.
 //  3. If the record stays unchanged for the grace period, all mandates have ended. Then any instance
-//     may begin a generation. That pauses for the recorded TTL, and its tokens start above the record's.
-//  4. One of a recorded pair may stop its node, and begin a generation at once. Its log has every
-//     committed entry, and the other one cannot commit without it.
-//  5. The only voter marks the record as closed after it has stopped. The next start need not wait.
-//  6. The record is off while a member does not use it. Nobody takes such a record over.
+//     may take over. Each lock waits for its recorded TTL, and the tokens start above the record's.
+//     See MayTakeOver and Successor.
+//  4. One of a recorded pair may stop its node, and take over at once. Its log has every committed
+//     entry, and the other one cannot commit without it. See Mark and Pair.
+//  5. The only voter marks the record as closed after it has stopped. The next start need not wait,
+//     except for the locks that were still held. See Closed.
+//  6. The record is off while a member does not use it, because that member leads without a mandate.
+//     Nobody takes such a record over. See Mark.
 //
-// A write that has timed out can still land. So a leader sets marks only on a version that it has
-// read before its quorum confirmed it, and it writes the record before it changes the voters.
+// # What a database may do to the record
+//
+// A write that has timed out can still land. So before setting Pair or Off, a leader reads the record,
+// and then confirms its leadership with a quorum. A deposed leader thus cannot overwrite a newer record.
+// And before it changes the voters, it writes the record, which voids all writes that are on their way.
+//
+// A failover can lose the last writes, even a takeover. So an instance that has lost sight of the record
+// begins its wait again, and no longer trusts the marks of rules 4 and 5. See Watch. A quorum whose mandates
+// have ended meanwhile goes on only if it hears all instances, because a missing one may have taken over.
+//
+// The record can be deleted or rolled back. A member with a mandate then writes what it remembers.
+//
+// The record can be copied into another environment, which then has the same cluster ID. Nobody renews
+// that copy. So an instance contacts a record's writer only after it has seen a renewal, and instances
+// that know different generations of one record do not talk. The copy becomes a cluster of its own by rule 3.
+//
+// Another cluster's record can replace ours. If nobody renews it, it counts as deleted. See Foreign.
 package mandate

@@ -12,6 +12,7 @@
  *   GRACES   The same for the grace period.
  *   OFF      Some instances lack the setting. The cluster starts without a record.
  *   LOSS     The record is deleted or rolled back, once, and a newcomer may bootstrap.
+ *   FAILOVER The database fails over, once, to a replica that lacks any number of the last writes.
  *   STALE    Members lack committed entries, so the best reachable log may be stale.
  *   TOKENS   Tokens are numbers. Without it, only the order of generations is checked.
  *   MANUAL   An operator recovers the cluster.
@@ -23,11 +24,12 @@
  *   - Progress. It does not show that a cluster serves again.
  *   - Raft. An election, a grant and a change of the voters are one step each, so no change is
  *     ever pending, and every member knows its roster and its generation.
+ *   - Names. Each lock has its own bound by the same rule, so the model has one lock.
  *   - Waiters, reads, releases, the copy of the jobs' records, and the record's authentication.
  *   - More than one late write at a time, and a version that comes back after a rollback.
  *   - Sequence numbers. Instead, no member can tell a rollback within its generation from a renewal.
  *   - A slow clock that measures a lease, or a fast one that measures a pause.
- *   - The tokens after a loss, a restore from a backup, and a move to another record.
+ *   - The tokens after a loss or a failover, a restore from a backup, and a move to another record.
  *   - Scenarios that the tests do not combine, and more instances or generations than N and GENS. */
 
 mtype = {
@@ -70,6 +72,13 @@ mtype = {
 	MERGE,            /* A member that repairs a rollback lowers nothing in the record. */
 	REPAIR_IN_TIME,   /* Assumption: see mayTakeOver. */
 	NO_OLD_QUORUM,    /* Assumption: when the record is lost, no generation that it has replaced has a quorum. */
+
+	RESTART_WAIT,     /* After a failover, the wait for the grace period begins again. */
+	DISTRUST_PAIR,    /* An instance that has lost sight of the record does not use Pair until it hears a leader, */
+	DISTRUST_CLOSED,  /* nor Closed until it sees a write. Assumption: no process that starts later finds an outdated Closed. */
+	PAIR_IN_LOG,      /* One of a pair goes on alone only if the mark fits the voters in its own log. */
+	ALL_HEARD,        /* Without a mandate, it renews only if no instance has left for a later generation. */
+	KEPT_LIMITS,      /* Assumption: the lost writes have not raised Longest, or set Off. */
 
 	VOUCH,            /* Assumption: the voters that an operator declares gone are gone. */
 	RECOVER_OWN       /* A manual recovery replaces only the generation that it recovers. */
@@ -157,6 +166,12 @@ bool lossHappened, damaged;
 byte unaware;       /* the set of instances whose mandate is older than the loss */
 byte remembers;     /* those that have yet to write what they remember, without MERGE */
 
+/* A failover. */
+Record replica;
+byte replicaAge;    /* for how long it had been unchanged when the replica fell behind */
+bool failedOver, unwritten; /* the latter until the next write */
+byte blind;         /* the set of instances that have lost sight of the record since they last heard a leader */
+
 hidden byte k, old, keptLease, keptPause, keptToken;
 
 #define me (_pid % N)
@@ -165,7 +180,10 @@ hidden byte k, old, keptLease, keptPause, keptToken;
 #define quorum(g) (2 * count(voters[g] & members[g]) > count(voters[g]))
 #define mayLead (G && has(voters[G], me) && quorum(G) && (mandate[me] || has(bare, me) || !with(MANDATE)))
 #define leads (leader[G] == BIT(me) && mayLead)
-#define ours (G && G == rec.gen && !has(bare, me))
+#define mayBeReplaced (has(blind, me) && !mandate[me] && G != gens && with(ALL_HEARD))
+#define ours (G && G == rec.gen && !has(bare, me) && !mayBeReplaced)
+#define trustsPair (!has(blind, me) || !with(DISTRUST_PAIR))
+#define trustsClosed (!unwritten || !with(DISTRUST_CLOSED))
 
 /* The assumption under which a loss is safe: nobody bootstraps or takes over until the record is
  * repaired, unless no mandate or lease runs and no member lacks the setting. The record is repaired when
@@ -201,7 +219,7 @@ inline leave() {
 /* A successful swap voids the write in flight. Without LOAD_FIRST, a write from an old state
  * can be sent on a newer version, so it is not void. */
 inline store() {
-	copy(rec, next); age = 0; gens = max(gens, rec.gen);
+	copy(rec, next); age = 0; unwritten = false; gens = max(gens, rec.gen);
 	when(with(LOAD_FIRST) || late.gen != rec.gen, copy(late, none))
 }
 
@@ -228,11 +246,19 @@ inline renew() {
 #define needed max(lease[G], pause[G])
 #define isPair (count(voters[G]) == 2 && !(members[G] & ~voters[G]) && !(voters[G] & behind && with(PAIR_COMPLETE)))
 
+/* Without a failover, the marks are never outdated. So the other scenarios check that without this rule.
+ * A log that is behind is taken to end with other voters. */
+#if FAILOVER
+#define fitsLog (has(voters[G], me) && !has(behind, me) && count(voters[G]) <= 2 && (count(rec.pair) == 1 || !(voters[G] & ~rec.pair)) || !with(PAIR_IN_LOG))
+#else
+#define fitsLog true
+#endif
+
 /* A leader derives the marks from its confirmed state in each write. */
 inline lead() {
 	when(with(COVER_TABLE), next.longestTTL = max(next.longestTTL, needed));
 	when(members[G] & bare && with(SET_OFF), next.off = true);
-	when(next.pair != voters[G] || !isPair, next.pair = 0);
+	when(!(next.pair == voters[G] && isPair) && !(next.pair == BIT(me) && count(voters[G]) <= 2), next.pair = 0);
 	when(next.pair && (with(DROP_PERMIT) || answered), permit[G] = false);
 	renew();
 	when(answered && !unaware, damaged = false)
@@ -306,8 +332,12 @@ end:	do
 #if PAIR
 	:: d_step { ours && leads && isPair -> copy(next, rec); next.pair = voters[G]; lead() }
 
+	/* The leader marks only itself. The only voter may promote a learner under that mark. */
+	:: d_step { ours && leads && count(voters[G]) <= 2 ->
+		copy(next, rec); next.pair = BIT(me); lead(); when(answered && voters[G] == BIT(me), permit[G] = true) }
+
 	/* One of the pair stops its node, and goes on alone with its log. */
-	:: d_step { ours && has(rec.pair, me) && mayTakeOver ->
+	:: d_step { G && G == rec.gen && !has(bare, me) && has(rec.pair, me) && trustsPair && fitsLog && mayTakeOver ->
 		when(leader[G] == BIT(me), setLeader(G, 0));
 		when(!answered && !with(GIVE_UP_CLAIM) && !needed, claim = BIT(me));
 		keptPause = (with(PAIR_PAUSE) -> pause[G] : 0); begin(!has(behind, me)) }
@@ -324,7 +354,7 @@ end:	do
 		next.closedPause = (with(CLOSED_PAUSE) -> needed : lease[G]);
 		when(!with(KEEP_LONGEST), next.longestTTL = max(next.ttl, next.closedPause));
 		swap() }
-	:: d_step { rec.closed && mayTakeOver -> keptPause = rec.closedPause; begin(false) }
+	:: d_step { rec.closed && trustsClosed && mayTakeOver -> keptPause = rec.closedPause; begin(false) }
 #endif
 
 #if OFF
@@ -406,6 +436,9 @@ end:	do
 #endif
 	:: d_step { has(behind, me) && leader[G] -> behind = behind & ~BIT(me) }
 #endif
+#if FAILOVER
+	:: d_step { has(blind, me) && G && leader[G] && mandate[leader[G] / 2] && quorum(G) -> blind = blind & ~BIT(me) }
+#endif
 #if TOKENS
 	/* A new term may raise the tokens to the leader's clock, as far as the mandate allows. */
 	:: d_step { leads -> token[G] = max(token[G], mandateTokens[me]) }
@@ -465,6 +498,14 @@ end:	do
 	:: d_step { late.gen ->
 		when(late.ttl != rec.ttl || late.grace != rec.grace, steady[late.gen] = 0);
 		copy(next, late); copy(late, none); store() }
+#endif
+#if FAILOVER
+	/* The replica stops following, and is promoted later. There are never two primaries. */
+	:: d_step { !failedOver && !replica.gen && rec.gen -> copy(replica, rec); replicaAge = age }
+	:: d_step { replica.gen && (replica.longestTTL >= rec.longestTTL && replica.off >= rec.off || !with(KEPT_LIMITS)) ->
+		copy(rec, replica); copy(replica, none); copy(late, none);
+		age = (with(RESTART_WAIT) -> 0 : replicaAge); replicaAge = 0; failedOver = true; unwritten = true; blind = BIT(N) - 1;
+		for (k : 0 .. GENS) { steady[k] = 0 }; skip }
 #endif
 #if LOSS
 	/* The record is deleted, or falls back to the first generation, to a Pair mark or to a Closed mark. */

@@ -2,14 +2,20 @@ package mandate
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 )
 
-// RecordFormat is the version of the arbiter's record. A writer drops the keys that it does not
-// know, so a key that must stay needs a new version.
-const RecordFormat = 1
+// The versions of the arbiter's record. A writer drops the keys that it does not know, so a key that
+// must stay needs a new version. Format 2 adds the packed copy of finished work. A record without
+// that is written in format 1.
+const (
+	firstFormat  = 1
+	RecordFormat = 2
+)
 
 // Record is what the arbiter stores. Its JSON is a stored format: see docs/internals/formats.md.
 type Record struct {
@@ -27,14 +33,14 @@ type Record struct {
 	Nonce uint64 `json:"nonce,string"`
 	// Tokens is the highest token, index or leader's clock that a writer has seen.
 	Tokens int64 `json:"tokens,string"`
+	// Floor is above the tokens of a record that this one has replaced. A leader lifts its tokens to it.
+	Floor int64 `json:"floor,string,omitempty"`
 
 	// Current is for the mandates that begin now. Longest covers all mandates and leases that may still run.
-	Current Terms `json:"current"`
-	Longest Terms `json:"longest"`
+	Current Limits `json:"current"`
+	Longest Limits `json:"longest"`
 
-	// Pair has the raft ids of the only two voters. Either may go on alone.
-	Pair Pair `json:"pair,omitzero"`
-	// Closed is set when the only voter has stopped.
+	Pair   Pair   `json:"pair,omitzero"`
 	Closed Closed `json:"closed,omitzero"`
 	// Off: a member does not use this record, and may lead without a mandate.
 	Off bool `json:"off,omitempty"`
@@ -43,27 +49,30 @@ type Record struct {
 	Work  workcopy.Copy `json:"work,omitzero"`
 }
 
-// Terms are the length of a mandate, and the longest TTL that it allows.
-type Terms struct {
-	Grace time.Duration `json:"grace_ns"`
-	TTL   time.Duration `json:"ttl_ns"`
-}
-
-func (t Terms) covering(o Terms) Terms { return Terms{max(t.Grace, o.Grace), max(t.TTL, o.TTL)} }
-
-// Pair is two raft ids, or zero.
+// Pair has the raft ids of the voters that may go on alone, while there are at most two (rule 4).
+// B is 0 until the second voter has caught up. The zero value names nobody.
 type Pair struct {
 	A uint64 `json:"a,string"`
 	B uint64 `json:"b,string"`
 }
 
-// Has reports whether a node is one of the two.
+// Has reports whether a node may go on alone.
 func (p Pair) Has(node uint64) bool { return node != 0 && (node == p.A || node == p.B) }
 
-// Closed has the raft id of the last voter, and for how long its leases and its pause could still run.
-type Closed struct {
-	Node  uint64        `json:"node,string"`
-	Pause time.Duration `json:"pause_ns"`
+// IsComplete reports whether either voter may fail.
+func (p Pair) IsComplete() bool { return p.B != 0 }
+
+// Describes reports whether the mark fits the voters at the end of a node's own log. A failover of the
+// database can bring an old mark back. But no change of two voters is committed without both logs.
+func (p Pair) Describes(node uint64, seats []autopilot.Seat) bool {
+	var voters []uint64
+	for _, s := range seats {
+		if s.Voter {
+			voters = append(voters, s.Node)
+		}
+	}
+	hasStranger := p.IsComplete() && slices.ContainsFunc(voters, func(v uint64) bool { return !p.Has(v) })
+	return p.Has(node) && slices.Contains(voters, node) && len(voters) <= 2 && !hasStranger
 }
 
 // Takeover tells operators how a generation began.
@@ -72,6 +81,8 @@ type Takeover struct {
 	Instance string         `json:"instance"`
 	At       time.Time      `json:"at"`
 	Pause    time.Duration  `json:"pause_ns,omitempty"`
+	// Reserved is how many locks have had to wait for longer than Pause.
+	Reserved int `json:"reserved,omitempty"`
 	// FromLog: the generation began with a member's log, and not only with the record's copy.
 	FromLog bool `json:"from_log,omitempty"`
 }
@@ -83,7 +94,7 @@ func (t Takeover) Lost() string {
 		return "all locks, and the job records that had not reached the arbiter"
 	case t.Reason == Abandoned, t.Reason == Manual:
 		return "the latest grants and job records"
-	case t.Reason == WasClosed && t.Pause > 0:
+	case t.Reason == WasClosed && (t.Pause > 0 || t.Reserved > 0):
 		return "the locks that were held when the last voter stopped"
 	}
 	return ""
@@ -97,11 +108,32 @@ func (r *Record) IsAfter(o *Record) bool {
 // newest merges a record with what an instance remembers of it. One of them may be nil. It drops
 // the marks that allow a quick takeover: they may be outdated.
 func newest(read, known *Record) Record {
-	if read = cmp.Or(read, known); !known.IsAfter(read) {
-		known = read
+	if read == nil {
+		read = known
 	}
-	r := *known
-	r.Tokens, r.Longest, r.Off = max(r.Tokens, read.Tokens), r.Longest.covering(read.Longest), r.Off || read.Off
+	r := *read
+	if known.IsAfter(read) {
+		r = *known
+		r.Tokens, r.Floor = max(r.Tokens, read.Tokens), max(r.Floor, read.Floor)
+		r.Longest, r.Off = r.Longest.covering(read.Longest), r.Off || read.Off
+	}
+	if r.Generation != read.Generation { // read may have come with a copy of another environment's database
+		r.liftTokensAbove(read)
+	}
 	r.Pair, r.Closed = Pair{}, Closed{}
 	return r
+}
+
+// lastToken is above all tokens and indexes of the record's generation, if the record is the last one.
+// Those grow by less than one in two microseconds, and a leader's last write is at most two grace
+// periods older than its last grant.
+func (r *Record) lastToken() int64 { return r.Tokens + r.Longest.Grace.Microseconds() }
+
+// bound is lastToken with a wide margin. The indexes of an operator's recovery begin above it.
+func (r *Record) bound() int64 { return r.Tokens + (2*r.Longest.Grace + time.Minute).Microseconds() }
+
+// liftTokensAbove is for a record that replaces another. The database may have that one's tokens in its fenced rows.
+func (r *Record) liftTokensAbove(replaced *Record) {
+	r.Floor = max(r.Floor, replaced.lastToken())
+	r.Tokens = max(r.Tokens, r.Floor)
 }

@@ -8,6 +8,9 @@ import (
 // RenewalInterval is how often a leader renews the record, and how often an instance without a leader reads it.
 func RenewalInterval(grace time.Duration) time.Duration { return min(grace/12, 3*time.Second) }
 
+// missedRenewals is after how many intervals without a write a record is taken to have no living leader.
+const missedRenewals = 3
+
 // Member is what a member knows when it renews the record.
 type Member struct {
 	// Generation is 0 if it does not know its own: its leader has no arbiter, or its log is from a backup.
@@ -96,13 +99,14 @@ type Enrolment struct {
 }
 
 // Mark sets the marks of a record that the leader is about to write (rules 4 and 6). It reports
-// whether that write allows a change of the voters.
-func Mark(r *Record, pair Pair, e Enrolment) (mayChange bool) {
+// whether that write allows a change of the voters. A pair's mark would be wrong after any change
+// but the promotion of the second voter.
+func Mark(r *Record, pair Pair, voters int, e Enrolment) (mayChange bool) {
 	staysOff := r.Off && e.NotReported > 0
 	r.Off = e.WithoutArbiter > 0 || staysOff
 	r.Pair = pair
 	if r.Off {
 		r.Pair = Pair{}
 	}
-	return r.Pair == Pair{}
+	return r.Pair == Pair{} || voters == 1
 }

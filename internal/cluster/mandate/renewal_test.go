@@ -10,6 +10,7 @@ import (
 
 func TestMemberRenewsOnlyItsOwnGeneration(t *testing.T) {
 	own := recordOf(200, 9)
+	lifted := recordOf(200, 9, func(r *Record) { r.Floor, r.Tokens = 60_000_100, 60_000_100 }) // above those of generation 100
 	member, expired := Member{Generation: 200, Roster: 205, Node: 1, Supersedes: 200, Known: own}, Member{Generation: 200, Roster: 205, Node: 1, Known: own}
 	for name, c := range map[string]struct {
 		read *Record
@@ -22,7 +23,7 @@ func TestMemberRenewsOnlyItsOwnGeneration(t *testing.T) {
 		"deleted":                       {nil, member, own},
 		"deleted after its mandate":     {nil, expired, nil},
 		"rolled back to a pair":         {recordOf(200, 3, paired), member, own},
-		"rolled back to closed":         {recordOf(100, 3, closed), member, own},
+		"rolled back to closed":         {recordOf(100, 3, closed), member, lifted},
 		"rolled back after its mandate": {recordOf(100, 3), expired, nil},
 		"closed by itself":              {recordOf(200, 9, closed), expired, own},
 		"closed by another":             {recordOf(200, 9, closed), Member{Generation: 200, Roster: 205, Node: 2}, nil},
@@ -41,9 +42,9 @@ func TestMemberRenewsOnlyItsOwnGeneration(t *testing.T) {
 }
 
 func TestRepairOfARollbackLowersNothing(t *testing.T) {
-	read := recordOf(200, 3, off, func(r *Record) { r.Longest.TTL, r.Tokens = time.Hour, 999 })
+	read := recordOf(200, 3, off, func(r *Record) { r.Longest.TTL.Others, r.Tokens = time.Hour, 999 })
 	got, _ := Renewable(read, Member{Generation: 200, Known: recordOf(200, 9)}, Record{})
-	if got.Longest.TTL != time.Hour || got.Tokens != 999 || !got.Off || got.Sequence != 9 {
+	if got.Longest.TTL.Others != time.Hour || got.Tokens != 999 || !got.Off || got.Sequence != 9 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -55,7 +56,7 @@ func TestOffChangesOnlyWithEvidence(t *testing.T) {
 		want bool
 	}{{false, Enrolment{NotReported: 1}, false}, {true, Enrolment{NotReported: 1}, true}, {false, Enrolment{WithoutArbiter: 1}, true}, {true, Enrolment{}, false}} {
 		r := &Record{Off: c.was}
-		if mayChange := Mark(r, Pair{1, 2}, c.e); r.Off != c.want || r.Pair.Has(1) == r.Off || mayChange != r.Off {
+		if mayChange := Mark(r, Pair{1, 2}, 2, c.e); r.Off != c.want || r.Pair.Has(1) == r.Off || mayChange != r.Off {
 			t.Errorf("%+v: %+v, %v", c, r, mayChange)
 		}
 	}

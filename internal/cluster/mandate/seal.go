@@ -1,7 +1,6 @@
 package mandate
 
 import (
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
@@ -33,41 +32,39 @@ func (r *Record) Seal(sign Signer) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(envelope{RecordFormat, text, sign.macs(text)})
+	e := envelope{Format: firstFormat, Record: text, MACs: sign.macs(text)}
+	if r.Work.Packed != nil {
+		e.Format = RecordFormat
+	}
+	return json.Marshal(e)
 }
 
-// OpenRecord reads what Seal has written. It returns nil if there is no record.
+var errDamaged = errors.New("the record is unreadable: if no other program uses it, delete it, and the cluster writes it again")
+
+// OpenRecord reads what Seal has written. It returns nil if there is no record, and a *Foreign if the MAC is wrong.
 func OpenRecord(data []byte, sign Signer) (*Record, error) {
 	if len(data) == 0 {
 		return nil, nil
 	}
-	const damaged = "the record is unreadable: if no other program uses it, delete it, and the cluster writes it again"
 	var e envelope
-	if json.Unmarshal(data, &e) != nil || e.Format < 1 {
-		return nil, errors.New(damaged)
+	if json.Unmarshal(data, &e) != nil || e.Format < firstFormat {
+		return nil, errDamaged
 	}
 	if e.Format > RecordFormat {
 		return nil, fmt.Errorf("the record has format %d, and this build reads up to %d: upgrade this instance", e.Format, RecordFormat)
 	}
+	r := new(Record)
+	if json.Unmarshal(e.Record, r) != nil || r.Cluster == 0 || r.Current.Grace <= 0 {
+		return nil, errDamaged
+	}
 	isListed := func(own []byte) bool {
 		return slices.ContainsFunc(e.MACs, func(mac []byte) bool { return hmac.Equal(mac, own) })
 	}
-	if !slices.ContainsFunc(sign.macs(e.Record), isListed) {
-		return nil, errors.New("the record was written with another secret, or was edited: give each service its own record; " +
-			"if you have replaced the secret, list the old one after the new one; if that cluster is gone for good, delete the record")
+	switch {
+	case slices.ContainsFunc(sign.macs(e.Record), isListed):
+		return r, nil
+	case !r.isPlausible():
+		return nil, errDamaged
 	}
-	r := new(Record)
-	if json.Unmarshal(e.Record, r) != nil || r.Cluster == 0 || r.Current.Grace <= 0 {
-		return nil, errors.New(damaged)
-	}
-	return r, nil
-}
-
-// Foreign returns an error if the record is not of this cluster. The ID is 0 if it is not known.
-func (r *Record) Foreign(cluster uint64, name string) error {
-	if r.ClusterName == name && r.Cluster == cmp.Or(cluster, r.Cluster) {
-		return nil
-	}
-	return fmt.Errorf("the record belongs to another cluster (%.64q, ID %016x, last written from %.100q): give each service its own record; "+
-		"if that cluster is gone for good, delete the record", r.ClusterName, r.Cluster, r.Writer)
+	return nil, &Foreign{r, "the record was written with another secret, or was edited (if you have replaced the secret, list the old one after the new one)"}
 }

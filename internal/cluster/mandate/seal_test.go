@@ -27,7 +27,7 @@ func TestBadRecordsNameTheirCause(t *testing.T) {
 	for data, want := range map[string]string{
 		"text": "unreadable", "{}": "unreadable", good[:len(good)/2]: "unreadable", string(sealed(t, &Record{}, sign)): "unreadable",
 		strings.Replace(good, `"sequence":1`, `"sequence":2`, 1):                 "was edited",
-		strings.Replace(good, `"raftlock_arbiter":1`, `"raftlock_arbiter":2`, 1): "upgrade this instance",
+		strings.Replace(good, `"raftlock_arbiter":1`, `"raftlock_arbiter":3`, 1): "upgrade this instance",
 	} {
 		if _, err := OpenRecord([]byte(data), sign); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%.60s: %v", data, err)

@@ -28,11 +28,14 @@ const (
 type Candidate struct {
 	// Known is the newest record that it has seen; it may be nil.
 	Known *Record
-	// Unchanged is that of its Watch. Interval is its RenewalInterval.
-	Unchanged, Interval time.Duration
+	// Unchanged, TrustsPair and TrustsClosed are those of its Watch. Interval is its RenewalInterval.
+	Unchanged, Interval      time.Duration
+	TrustsPair, TrustsClosed bool
 	// Alone is its raft id if it has waited long enough for another voter. Otherwise it is 0.
 	Alone        uint64
 	KnowsCluster bool
+	// Defers is true if it has no log, and cannot ask whether a survivor has one. It lets such a one go first.
+	Defers bool
 }
 
 // ErrOff is why nobody takes over a record that is off.
@@ -43,49 +46,68 @@ var ErrOff = errors.New("the arbiter is off, because an instance without it was 
 // Otherwise the error says what it waits for.
 func MayTakeOver(read *Record, c Candidate) (TakeoverReason, error) {
 	if read == nil && c.Known == nil {
-		if c.KnowsCluster {
-			return "", errors.New("the arbiter has no record of this cluster: restart voters to restore the quorum, or run `raftlock recover --live`")
-		}
-		if c.Unchanged < 3*c.Interval { // a living cluster would write a deleted record again
-			return "", errors.New("the arbiter has no record, so a cluster is bootstrapped in a few seconds")
-		}
-		return Bootstrap, nil
+		return mayBootstrap(c)
 	}
-	r, intact := newest(read, c.Known), read != nil && !c.Known.IsAfter(read)
+	r := newest(read, c.Known)
+	intact := read != nil && !c.Known.IsAfter(read) // neither deleted nor rolled back
+	wait := r.Longest.Grace
+	if c.Defers {
+		wait += 2 * c.Interval
+	}
 	switch {
 	case r.Off:
 		return "", ErrOff
-	case intact && read.Closed.Node != 0:
+	case intact && c.TrustsClosed && read.Closed.Node != 0:
 		return WasClosed, nil
-	case intact && read.Pair.Has(c.Alone):
+	case intact && c.TrustsPair && read.Pair.Has(c.Alone):
 		return LastOfTwo, nil
-	case c.Unchanged >= r.Longest.Grace:
+	case c.Unchanged >= wait:
 		return Abandoned, nil
 	}
 	return "", fmt.Errorf("the arbiter's record was last written from %.100q; unless a voter renews it, an instance takes over in %v",
-		r.Writer, (r.Longest.Grace - c.Unchanged).Round(time.Second))
+		r.Writer, (wait - c.Unchanged).Round(time.Second))
 }
 
-// Yields returns why an instance leaves the takeover to others, or nil. asked includes the instance
-// itself. Only a bootstrap depends on this for safety: it has no record that keeps an older cluster from serving.
+func mayBootstrap(c Candidate) (TakeoverReason, error) {
+	if c.KnowsCluster {
+		return "", errors.New("the arbiter has no record of this cluster: restart voters to restore the quorum, or run `raftlock recover --live`")
+	}
+	if c.Unchanged < missedRenewals*c.Interval { // a living cluster would write a deleted record again
+		return "", errors.New("the arbiter has no record, so a cluster is bootstrapped in a few seconds")
+	}
+	return Bootstrap, nil
+}
+
+// Yields returns why an instance leaves the takeover to others, or nil. asked includes the instance itself.
+//
+// Among instances with the same record, the compare-and-swap decides, and this only chooses the best log.
+// But safety depends on it where there is no such record: at a bootstrap, and if instances have different ones.
 func Yields(self uint64, reason TakeoverReason, r *Record, asked []autopilot.Survivor) error {
-	var own autopilot.Log
-	var unanswered []autopilot.Answer
+	own := autopilot.Survivor{Answer: autopilot.Answer{Report: autopilot.Report{ID: self}}}
 	for _, s := range asked {
 		if s.Err == nil && s.Report.ID == self {
-			own = s.Log
+			own = s
 		}
 	}
+	var unanswered []autopilot.Answer
 	for _, s := range asked {
-		switch other := s.NamedCluster(); {
-		case other != 0 && other != r.Cluster, reason == Bootstrap && s.Report.KnowsCluster:
+		inAnotherCluster := s.NamedCluster() != 0 && s.NamedCluster() != r.Cluster
+		knowsAnOlderCluster := reason == Bootstrap && s.Report.KnowsCluster
+		nobodyListens := sockerr.Is(s.Err, syscall.ECONNREFUSED)
+		sameRecord := s.Report.Arbiter == r.ID
+		switch {
+		case inAnotherCluster, knowsAnOlderCluster:
 			return fmt.Errorf("%s knows of a cluster that does not have the arbiter's record", s.Address)
-		case s.Err != nil && !sockerr.Is(s.Err, syscall.ECONNREFUSED):
+		case nobodyListens:
+		case s.Err != nil:
 			unanswered = append(unanswered, s.Answer)
 		case s.HasLeader:
 			return fmt.Errorf("%s is connected to a leader", s.Report.Name)
-		case s.Report.Arbiter == r.ID && !s.Report.ArbiterFails && s.Log.Compare(&own) > 0:
+		case s.Report.ArbiterFails, s.Report.ID == self:
+		case sameRecord && s.Log.Compare(&own.Log) > 0:
 			return fmt.Errorf("%s has a better log, and is about to take over", s.Report.Name)
+		case !sameRecord && goesFirst(&s.Report, &own.Report):
+			return fmt.Errorf("%s is about to start the cluster; if that lasts, check that both instances use the same arbiter", s.Report.Name)
 		}
 	}
 	if reason == Bootstrap {
@@ -94,15 +116,26 @@ func Yields(self uint64, reason TakeoverReason, r *Record, asked []autopilot.Sur
 	return nil
 }
 
-// bound is above all tokens and indexes of the record's generation. Those grow by less than one
-// in a microsecond, and a leader records them within each grace period.
-func (r *Record) bound() int64 { return r.Tokens + (2*r.Longest.Grace + time.Minute).Microseconds() }
+// goesFirst orders instances that may use different records: first those that have found one, and then by ID.
+// An instance without an arbiter never takes over.
+func goesFirst(other, own *autopilot.Report) bool {
+	if other.RecordFormat == 0 {
+		return false
+	}
+	if otherHasRecord, ownHasRecord := other.Arbiter != 0, own.Arbiter != 0; otherHasRecord != ownHasRecord {
+		return otherHasRecord
+	}
+	return other.ID < own.ID
+}
 
-// NextFloor is where the tokens and indexes of the next generation begin. now is the wall clock.
-func (r *Record) NextFloor(now time.Time) int64 {
-	floor := r.bound()
-	if byClock := now.UnixMicro() + fsm.TokenLead; byClock < fsm.MaxTokenFloor {
-		return max(floor, byClock) // as after init and recover, so that tokens also rise if the record is lost
+// NextFloor is where the tokens and indexes of an operator's recovery begin. now is the wall clock.
+func (r *Record) NextFloor(now time.Time) int64 { return aheadOfClock(r.bound(), now) }
+
+// aheadOfClock raises a floor to a day ahead of the clock, as init and recover do. So tokens also rise if the record is lost.
+func aheadOfClock(floor int64, now time.Time) int64 {
+	byClock := now.UnixMicro() + fsm.TokenLead
+	if byClock < fsm.MaxTokenFloor {
+		return max(floor, byClock)
 	}
 	return floor
 }
@@ -110,31 +143,38 @@ func (r *Record) NextFloor(now time.Time) int64 {
 // Claim is what an instance would begin a generation with.
 type Claim struct {
 	Takeover // without its pause
-	// Index and Left are of its log, if it has one.
-	Index  uint64
+	// Last is the highest index or token in its log, and Left is what that holds. Both are zero without a log.
+	Last   int64
 	Left   fsm.Survey
 	Random uint64
 }
 
-// Successor is the first record of the next generation. fresh is used if there was no record.
-func Successor(read, known *Record, fresh Record, c *Claim) Record {
-	r, t, left := fresh, c.Takeover, &c.Left
+// Successor returns the first record of the next generation, and how long each lock must wait.
+// fresh is used if there was no record.
+//
+// The tokens rise by no more than the time that has passed. So they do not outrun the clock, which
+// keeps them rising even if a failover loses this record, or somebody deletes it.
+func Successor(read, known *Record, fresh Record, c *Claim) (r Record, pause fsm.Leases) {
+	r = fresh
 	if read != nil || known != nil {
 		r = newest(read, known)
 	}
-	r.Tokens = max(r.Tokens, int64(c.Index)) // a log from a backup begins at its own floor
-	switch t.Reason {
-	case LastOfTwo: // it knows all leases
+	r.Tokens = max(r.Tokens, c.Last) // a log from a backup begins at its own floor
+	lastToken := r.Tokens
+	switch c.Reason {
+	case LastOfTwo: // its log has all leases and tokens
 	case WasClosed:
-		t.Pause = read.Closed.Pause
+		pause = read.Closed.Pause
 	default:
-		t.Pause = r.Longest.TTL
+		pause, lastToken = r.Longest.TTL, r.lastToken()
 	}
-	t.Pause = max(t.Pause, time.Duration(left.Pause))            // of an earlier takeover, or of an operator's restore
-	r.Generation = r.NextFloor(t.At) + int64(c.Random%1_000_000) // two instances may come to the same floor
-	r.Tokens, r.Began = r.Generation, t
-	r.Longest = r.Longest.covering(r.Current).covering(Terms{TTL: max(t.Pause, time.Duration(left.Lease))})
-	return r
+	pause = pause.Covering(fsm.Leases{Others: time.Duration(c.Left.Pause)})    // of an earlier takeover, or of an operator's restore
+	r.Generation = aheadOfClock(lastToken+1, c.At) + int64(c.Random%1_000_000) // two instances may come to the same floor
+	r.Tokens, r.Floor = r.Generation, 0
+	r.Began = c.Takeover
+	r.Began.Pause, r.Began.Reserved = pause.Others, len(pause.ByName)
+	r.Longest = r.Longest.covering(r.Current).covering(Limits{TTL: pause.Covering(c.Left.Held)})
+	return r, pause
 }
 
 // NewestWork is the newest of a record's copy and those of the survivors.

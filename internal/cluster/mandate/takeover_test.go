@@ -35,9 +35,13 @@ func TestReasonsForATakeover(t *testing.T) {
 		"one of the pair":        {recordOf(200, 9, paired), Candidate{Alone: 2}, LastOfTwo},
 		"another than the pair":  {recordOf(200, 9, paired), Candidate{Alone: 3}, ""},
 		"rolled back to a pair":  {recordOf(200, 3, paired), Candidate{Alone: 2, Known: recordOf(200, 9)}, ""},
+		"pair after an outage":   {recordOf(200, 9, paired), Candidate{Alone: 2}, ""},
+		"closed after an outage": {recordOf(200, 9, closed), Candidate{}, ""},
+		"defers":                 {recordOf(200, 9), Candidate{Unchanged: time.Minute, Defers: true}, ""},
 		"no pair, and not alone": {recordOf(200, 9), Candidate{}, ""},
 	} {
-		c.c.Interval = 3 * time.Second
+		trusts := !strings.HasSuffix(name, "after an outage")
+		c.c.Interval, c.c.TrustsPair, c.c.TrustsClosed = 3*time.Second, trusts, trusts
 		if got, err := MayTakeOver(c.read, c.c); got != c.want || (err == nil) != (got != "") {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -62,6 +66,10 @@ func TestTakeoverYieldsToOthers(t *testing.T) {
 		{Abandoned, autopilot.Survivor{Answer: autopilot.Answer{Err: context.DeadlineExceeded}}, "<nil>"},
 		{Bootstrap, autopilot.Survivor{Answer: autopilot.Answer{Err: context.DeadlineExceeded}}, "has not answered"},
 		{Bootstrap, autopilot.Survivor{Answer: autopilot.Answer{Err: errors.Join(syscall.ECONNREFUSED)}}, "<nil>"},
+		{Abandoned, other(autopilot.Report{ID: 4, Arbiter: 2, RecordFormat: 2}, autopilot.Remains{}), "same arbiter"},
+		{Abandoned, other(autopilot.Report{ID: 6, Arbiter: 2, RecordFormat: 2}, autopilot.Remains{}), "<nil>"},
+		{Abandoned, other(autopilot.Report{ID: 4, RecordFormat: 2}, autopilot.Remains{}), "<nil>"},
+		{Abandoned, other(autopilot.Report{ID: 4, Arbiter: 1, RecordFormat: 2}, autopilot.Remains{}), "<nil>"},
 		{Bootstrap, other(autopilot.Report{KnowsCluster: true}, autopilot.Remains{}), "knows of a cluster"},
 	} {
 		self := other(autopilot.Report{ID: 5, Arbiter: 1}, autopilot.Remains{Log: autopilot.Log{Term: 1, Index: 5}})
@@ -73,13 +81,16 @@ func TestTakeoverYieldsToOthers(t *testing.T) {
 
 func TestSuccessorIsAboveItsPredecessorWhateverTheClockSays(t *testing.T) {
 	read := recordOf(time.Now().UnixMicro(), 9, closed, paired)
-	for reason, pause := range map[TakeoverReason]time.Duration{Abandoned: usualTerms.TTL, WasClosed: time.Second, LastOfTwo: time.Millisecond} {
+	for reason, want := range map[TakeoverReason]struct{ pause, margin time.Duration }{
+		Abandoned: {30 * time.Second, time.Minute}, WasClosed: {time.Second, 0}, LastOfTwo: {time.Millisecond, 0},
+	} {
 		for _, clock := range []time.Time{time.Unix(0, 0), time.Now().AddDate(500, 0, 0)} {
-			got := Successor(read, read, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: clock}, Left: fsm.Survey{Pause: command.Span(time.Millisecond)}})
-			if lead := got.Generation - read.Tokens; lead < usualTerms.Grace.Microseconds() || lead > time.Hour.Microseconds() {
-				t.Errorf("at %v, the tokens rise by %d", clock, lead)
+			got, pause := Successor(read, read, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: clock}, Left: fsm.Survey{Pause: command.Span(time.Millisecond)}})
+			if lead := got.Generation - read.Tokens; lead != want.margin.Microseconds()+1 {
+				t.Errorf("%s at %v: the tokens rise by %d", reason, clock, lead)
 			}
-			if got.Began.Pause != pause || got.Longest.TTL < pause || got.Pair.Has(1) || got.Closed.Node != 0 || got.Cluster != read.Cluster {
+			marked := got.Pair.Has(1) || got.Closed.Node != 0
+			if pause.Others != want.pause || got.Began.Pause != want.pause || got.Longest.TTL.Others < want.pause || marked || got.Cluster != read.Cluster {
 				t.Errorf("%s: %+v", reason, got)
 			}
 		}

@@ -3,8 +3,14 @@
 package workcopy
 
 import (
+	"bytes"
 	"cmp"
+	"compress/flate"
 	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -13,15 +19,24 @@ import (
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
-// MaxBytes bounds a copy.
-const MaxBytes = 64 << 10
+const (
+	// MaxBytes bounds a copy.
+	MaxBytes = 64 << 10
+	// Each write of the arbiter's record repeats the copy. So one above packAbove is compressed, and a
+	// compressed one keeps the history of jobs only up to maxPackedHistory.
+	packAbove, maxPackedHistory = 4 << 10, 16 << 10
+	// maxUnpacked bounds the work of compressing, and the memory of unpacking.
+	maxUnpacked = 1 << 20
+)
 
-// Copy is a copy of the records of jobs and of Once, as of one entry of the log.
+// Copy has the records of jobs and of Once, as of one entry of the log.
 type Copy struct {
 	Term    uint64   `json:"term"`
 	Index   uint64   `json:"index,string"`
 	Records []Record `json:"records,omitempty"`
-	LeftOut int      `json:"left_out,omitempty"`
+	// Packed replaces Records in format 2 of the arbiter's record. It is their JSON, compressed with DEFLATE.
+	Packed  []byte `json:"packed,omitempty"`
+	LeftOut int    `json:"left_out,omitempty"`
 }
 
 // Record is an fsm.Record.
@@ -33,34 +48,87 @@ type Record struct {
 	Metadata map[string]string `json:"metadata,omitempty"`
 }
 
-// Of keeps what fits into MaxBytes: first the pauses, then the jobs, then the newest records of Once.
-func Of(term, index uint64, records []fsm.Record) Copy {
+// Of copies what fits into MaxBytes. It leaves out the history of jobs first, then the oldest records of
+// Once, then jobs, and their pauses last. Without mayPack, builds that know only format 1 can read the copy.
+func Of(term, index uint64, records []fsm.Record, mayPack bool) Copy {
 	kind := func(r *fsm.Record) int {
 		return rank(!input.IsJobPause(r.Lock, r.Owner)) + rank(!input.IsJobOwner(r.Owner))
 	}
 	slices.SortFunc(records, func(a, b fsm.Record) int { return cmp.Or(kind(&a)-kind(&b), cmp.Compare(b.Token, a.Token)) })
-	w, size := Copy{Term: term, Index: index}, 0
+	c := Copy{Term: term, Index: index}
+	limit := MaxBytes
+	if mayPack {
+		limit = packAbove
+	}
+	if c.Records = fit(records, true, limit); len(c.Records) == len(records) {
+		return c
+	}
+	if !mayPack {
+		c.Records = fit(records, false, MaxBytes)
+		c.LeftOut = len(records) - len(c.Records)
+		return c
+	}
+	kept := fit(records, true, maxUnpacked)
+	c.Records, c.Packed = nil, pack(kept)
+	if len(kept) < len(records) || len(c.Packed) > maxPackedHistory {
+		kept, c.Packed = packFirst(fit(records, false, maxUnpacked))
+	}
+	c.LeftOut = len(records) - len(kept)
+	return c
+}
+
+var historyKey = regexp.MustCompile(`^h[0-9]$`) // see package jobrecord
+
+// fit returns the first records whose JSON has at most limit bytes.
+func fit(records []fsm.Record, withHistory bool, limit int) (kept []Record) {
+	size := len("[")
 	for _, r := range records {
 		one := Record{Lock: r.Lock, Owner: r.Owner, Token: r.Token, Left: time.Duration(r.Left), Metadata: r.Metadata.ToMap()}
+		if !withHistory && input.IsJobOwner(r.Owner) {
+			maps.DeleteFunc(one.Metadata, func(key, _ string) bool { return historyKey.MatchString(key) })
+		}
 		text, _ := json.Marshal(one) // strings and numbers: no error
-		if size += len(text) + 1; size > MaxBytes {
+		if size += len(text) + len(","); size > limit {
 			break
 		}
-		w.Records = append(w.Records, one)
+		kept = append(kept, one)
 	}
-	w.LeftOut = len(records) - len(w.Records)
-	return w
+	return kept
+}
+
+// packFirst packs about as many records as fit into MaxBytes of base64.
+func packFirst(records []Record) (kept []Record, packed []byte) {
+	const limit = MaxBytes / 4 * 3
+	for packed = pack(records); len(packed) > limit; packed = pack(records) {
+		records = records[:len(records)*(limit*19/20)/len(packed)]
+	}
+	return records, packed
+}
+
+func pack(records []Record) []byte {
+	var packed bytes.Buffer
+	w, _ := flate.NewWriter(&packed, flate.DefaultCompression) // a valid level: no error
+	_ = json.NewEncoder(w).Encode(records)                     // in memory: no error
+	_ = w.Close()
+	return packed.Bytes()
 }
 
 // Beyond returns the records if a log ends before the copy was made. A log that is not older has its own.
-func (c *Copy) Beyond(term, index uint64) (records []fsm.Record) {
+func (c *Copy) Beyond(term, index uint64) (records []fsm.Record, _ error) {
 	if !c.IsAfter(term, index) {
-		return nil
+		return nil, nil
 	}
-	for _, r := range c.Records {
+	copied := c.Records
+	if c.Packed != nil {
+		text := io.LimitReader(flate.NewReader(bytes.NewReader(c.Packed)), 2*maxUnpacked)
+		if err := json.NewDecoder(text).Decode(&copied); err != nil {
+			return nil, fmt.Errorf("unpack the copy of finished work: %w", err)
+		}
+	}
+	for _, r := range copied {
 		records = append(records, fsm.Record{Lock: r.Lock, Owner: r.Owner, Token: r.Token, Left: command.Span(r.Left), Metadata: command.MetadataOf(r.Metadata)})
 	}
-	return records
+	return records, nil
 }
 
 // IsAfter reports whether the copy was made after that entry of the log.

@@ -26,8 +26,9 @@ const arbiterPatience = 2 * time.Second
 // Mandate is what one renewal of the arbiter's record allows. The zero value allows nothing.
 type Mandate struct {
 	Left   time.Duration // from this turn on
-	TTL    time.Duration // the longest that a call may ask for
+	TTL    fsm.Leases    // the longest that a call may ask for
 	Tokens int64         // the highest floor of a new term
+	Floor  int64         // the lowest one
 	// Term and Roster allow one leader to change the voters of one roster. See mayChangeVoters.
 	Term, Roster uint64
 }
@@ -36,9 +37,9 @@ type mandate struct {
 	Mandate
 	until time.Time
 
-	asked       time.Duration // the longest TTL since the last Review
-	waitsSince  time.Time     // when a call first had to wait for the next mandate
-	wantsChange bool          // a change of the voters has had to wait since then
+	asked       fsm.Leases // the TTLs above the default since the last Review
+	waitsSince  time.Time  // when a call first had to wait for the next mandate
+	wantsChange bool       // a change of the voters has had to wait since then
 }
 
 // Review is what a leader tells the arbiter. Leads is false if the member does not serve as one.
@@ -48,10 +49,10 @@ type Review struct {
 	Roster      *membership.Roster
 	Table       fsm.View
 	Now         command.Time
-	// Asked is the longest TTL of the calls since the last review, and of those that are not applied yet.
-	Asked time.Duration
-	// Pair names the two voters if each has all committed entries. They stay the voters until a
-	// Mandate allows a change.
+	// Asked bounds the TTLs above the default of the calls since the last review, and of those that are not applied yet.
+	Asked fsm.Leases
+	// Pair names the voters that could go on alone: see Replica.pair. The second is 0 if only the leader could.
+	// Two voters stay the voters until a Mandate allows a change.
 	Pair [2]uint64
 }
 
@@ -73,7 +74,9 @@ func (r *Replica) mayLead() bool { return r.cfg.AskArbiter == nil || r.now.Befor
 
 // enforceMandate comes before a turn proposes or answers anything.
 func (r *Replica) enforceMandate() {
-	if r.mayLead() {
+	// Only the first entry of a term can lift the tokens.
+	tokensTooLow := r.mandate.Floor > 0 && r.leader.serving() && r.table.LastToken() < r.mandate.Floor
+	if r.mayLead() && !tokensTooLow {
 		return
 	}
 	if r.refresh(); r.leads() {
@@ -86,7 +89,7 @@ func (r *Replica) tokenFloor(wall int64) int64 {
 	if r.cfg.AskArbiter == nil {
 		return wall
 	}
-	return min(wall, r.mandate.Tokens)
+	return max(min(wall, r.mandate.Tokens), r.mandate.Floor)
 }
 
 // exceedsMandate reports whether the arbiter must record the call's TTL first. It notes that TTL for the next review.
@@ -94,9 +97,17 @@ func (r *Replica) exceedsMandate(c *Call) bool {
 	if r.cfg.AskArbiter == nil {
 		return false
 	}
-	ttl := r.leaseOf(&c.Cmd)
-	r.mandate.asked = max(r.mandate.asked, ttl)
-	return ttl > r.mandate.TTL
+	ttl := r.noteAsked(&c.Cmd)
+	return ttl > r.mandate.TTL.Others && ttl > r.mandate.TTL.Of(c.Cmd.Lock)
+}
+
+// noteAsked returns the command's lease. The record always allows the leader's default TTL, so only longer ones are noted.
+func (r *Replica) noteAsked(c *command.Command) time.Duration {
+	ttl := r.leaseOf(c)
+	if ttl > r.cfg.Limits.DefaultTTL {
+		r.mandate.asked.Add(c.Lock, ttl)
+	}
+	return ttl
 }
 
 func (r *Replica) awaitArbiter(c *Call) {
@@ -108,7 +119,7 @@ func (r *Replica) awaitArbiter(c *Call) {
 		r.intake.hold(c)
 		return
 	}
-	r.answer(c, Reply{Failure: failure.UnrecordedTTL(r.mandate.TTL)})
+	r.answer(c, Reply{Failure: failure.UnrecordedTTL(r.mandate.TTL.Of(c.Cmd.Lock))})
 }
 
 // leaseOf is how long a holder could rely on the command's result. Nobody relies on a record.
@@ -151,29 +162,40 @@ func (r *Replica) mayChangeVoters(c *membership.Change) bool {
 	return false
 }
 
-// Review describes the leader. If it names a pair, it takes back the permission to change the voters.
+// Review describes the leader. If it marks one of two voters, it takes back the permission to change them.
 func (r *Replica) Review() Review {
 	if !r.leader.serving() {
 		return Review{}
 	}
-	v := Review{Leads: true, Term: r.term, Index: r.applied, Roster: r.roster, Table: r.table.View(), Now: r.clock.now(), Asked: r.mandate.asked}
 	for _, c := range slices.Concat(r.proposals.first, r.proposals.claims, r.proposals.queue) {
-		v.Asked = max(v.Asked, r.leaseOf(&c.Cmd))
+		r.noteAsked(&c.Cmd)
 	}
 	for _, b := range r.proposals.flight {
 		for i := range b.entry.Commands {
-			v.Asked = max(v.Asked, r.leaseOf(&b.entry.Commands[i]))
+			r.noteAsked(&b.entry.Commands[i])
 		}
 	}
-	if v.Pair = r.pair(); v.Pair != [2]uint64{} {
+	v := Review{
+		Leads: true, Term: r.term, Index: r.applied, Roster: r.roster, Table: r.table.View(), Now: r.clock.now(),
+		Asked: r.mandate.asked, Pair: r.pair(),
+	}
+	if v.Pair[0] != 0 && r.roster.Voters() == 2 {
 		r.mandate.Term = 0
 	}
-	r.mandate.asked, r.mandate.wantsChange = 0, false
+	r.mandate.asked, r.mandate.wantsChange = fsm.Leases{}, false
 	return v
 }
 
+// pair names the voters whose logs have all committed entries, and will have them until the voters change.
+// With two voters, each commit needs both. So that holds for the leader, and for the other one once it has caught up.
+// The only voter is named before it promotes a learner, because that learner may die as soon as it votes.
 func (r *Replica) pair() (none [2]uint64) {
-	if r.roster.Voters() != 2 || r.mandate.wantsChange || r.changes.flight != nil {
+	onlyLeader := [2]uint64{r.cfg.Self}
+	if r.roster.Voters() == 1 && len(r.roster.Members) > 1 {
+		return onlyLeader
+	}
+	changeIsNear := r.mandate.wantsChange || r.changes.flight != nil
+	if r.roster.Voters() != 2 || changeIsNear {
 		return none
 	}
 	var complete []uint64
@@ -183,7 +205,7 @@ func (r *Replica) pair() (none [2]uint64) {
 		}
 	})
 	if len(complete) != 2 {
-		return none
+		return onlyLeader
 	}
 	return [2]uint64(complete)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -18,7 +19,7 @@ func mandated(t *testing.T, size int, left time.Duration) (l *harness, asked *in
 	l.leader()
 	for _, n := range l.nodes {
 		n.r.cfg.AskArbiter = func() { *asked++ }
-		l.renew(n, Mandate{Left: left, TTL: time.Minute, Tokens: testTokens})
+		l.renew(n, Mandate{Left: left, TTL: fsm.Leases{Others: time.Minute}, Tokens: testTokens})
 	}
 	return l, asked
 }
@@ -46,7 +47,7 @@ func TestNobodyLeadsWithoutAMandate(t *testing.T) {
 			}
 		}
 		last := l.nodes[size-1]
-		if l.renew(last, Mandate{Left: time.Minute, TTL: time.Minute}); l.leader() != last {
+		if l.renew(last, Mandate{Left: time.Minute, TTL: fsm.Leases{Others: time.Minute}}); l.leader() != last {
 			t.Error("a node without a mandate leads")
 		}
 	}
@@ -65,10 +66,20 @@ func TestWallClockLiftsTokensOnlyAsFarAsRecorded(t *testing.T) {
 	l, _ := mandated(t, 3, time.Hour)
 	recorded := l.now.Add(time.Second).UnixMicro()
 	l.pass(2 * time.Second)
-	l.renew(l.nodes[1], Mandate{Left: time.Minute, TTL: time.Minute, Tokens: recorded})
+	l.renew(l.nodes[1], Mandate{Left: time.Minute, TTL: fsm.Leases{Others: time.Minute}, Tokens: recorded})
 	l.elect(l.nodes[1])
 	if token := l.acquire(l.nodes[1], "a", "holder", time.Second).Result.Lock.Version; token != recorded+1 {
 		t.Errorf("token %d, want %d", token, recorded+1)
+	}
+}
+
+func TestLeaderLiftsItsTokensToTheRecordedFloor(t *testing.T) {
+	l, _ := mandated(t, 1, time.Hour)
+	floor := l.acquire(l.leader(), "a", "holder", time.Second).Result.Lock.Version + 1<<30
+	l.renew(l.leader(), Mandate{Left: time.Hour, TTL: fsm.Leases{Others: time.Minute}, Tokens: floor, Floor: floor})
+	l.pass(3 * testElection)
+	if token := l.acquire(l.leader(), "b", "holder", time.Second).Result.Lock.Version; token != floor+1 {
+		t.Errorf("token %d, want %d", token, floor+1)
 	}
 }
 
@@ -90,10 +101,10 @@ func TestLongerTTLWaitsForItsRecord(t *testing.T) {
 			t.Errorf("%+v was answered", c.Cmd)
 		}
 	}
-	if got := only.r.Review().Asked; got != time.Hour || *asked == 0 {
+	if got := only.r.Review().Asked; got.Of("a") != time.Hour || got.Of("other") != 0 || *asked == 0 {
 		t.Fatalf("it has asked %d times, for %v", *asked, got)
 	}
-	l.renew(only, Mandate{Left: time.Hour, TTL: time.Hour})
+	l.renew(only, Mandate{Left: time.Hour, TTL: fsm.Leases{Others: time.Hour}})
 	l.settle()
 	for _, c := range calls {
 		if rep := waitFor(c); rep.Failure != nil {
@@ -114,7 +125,7 @@ func TestRecordsOfFinishedWorkNeedNoRecordedTTL(t *testing.T) {
 		l.do(only, cmd)
 	}
 	v := only.r.Review()
-	if s := v.Table.Survey(v.Now, IsRecord); *asked != 0 || v.Asked != 0 || s.Lease != 0 || len(s.Records) != 2 {
+	if s := v.Table.Survey(v.Now, IsRecord); *asked != 0 || v.Asked.Longest() != 0 || s.Held.Longest() != 0 || len(s.Records) != 2 {
 		t.Errorf("asked %d times, for %v: %+v", *asked, v.Asked, s)
 	}
 }
@@ -148,7 +159,7 @@ func TestVotersAreNoPairWhileOneLacksCommittedEntries(t *testing.T) {
 		return leader.r.Review()
 	}
 	l.settle()
-	if v := review(); !v.Leads || v.Roster.Voters() != 2 || v.Pair != [2]uint64{} {
+	if v := review(); !v.Leads || v.Roster.Voters() != 2 || v.Pair != [2]uint64{leader.id} {
 		t.Fatalf("%+v", v)
 	}
 	l.nodes[1].cut = false

@@ -1,6 +1,11 @@
 package fsm
 
 import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
 )
 
@@ -17,6 +22,20 @@ func Pause(table Machine, format command.Format, d command.Span, wall int64) {
 	applyUnbounded(table, &command.Entry{
 		Format: format, Wall: wall, Commands: []command.Command{{Kind: command.Acquire, Lock: PauseLock, Client: "recovery", TTL: d}},
 	})
+}
+
+// Reserve makes single locks wait in the table of a lost cluster, because a holder that the table does
+// not know may have them. Each is taken for its duration. The holders that the table does know lose
+// it: their grants may have ended in the lost part of the log, so their releases must not free it.
+func Reserve(table Machine, format command.Format, locks map[string]time.Duration, wall int64) {
+	for _, lock := range slices.Sorted(maps.Keys(locks)) {
+		e := command.Entry{Format: format, Wall: wall}
+		for _, h := range table.View().Holders(lock) {
+			e.Commands = append(e.Commands, command.Command{Kind: command.Release, Lock: lock, Client: h.Client, Version: h.Version})
+		}
+		e.Commands = append(e.Commands, command.Command{Kind: command.Acquire, Lock: lock, Client: input.TakeoverOwner, TTL: command.Span(locks[lock])})
+		applyUnbounded(table, &e)
+	}
 }
 
 // applyUnbounded applies an entry at the table's own time, without limits.

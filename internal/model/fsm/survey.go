@@ -3,18 +3,33 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"time"
 
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // Survey is what a successor of the cluster would have to know about the table.
 type Survey struct {
-	// Lease is the longest rest of a grant, without Records and PauseLock. Pause is the rest of that lock.
-	Lease, Pause command.Span
-	// Waiting is the longest TTL that a waiter has asked for.
-	Waiting command.Span
+	// Held bounds what is left of the grants, without Records and PauseLock. Reserved is its part that Reserve has made.
+	Held, Reserved Leases
+	// Waiting bounds the TTLs that waiters have asked for.
+	Waiting Leases
+	// Pause is what is left of PauseLock.
+	Pause   command.Span
 	Records []Record
 }
+
+// NoteGrant adds a grant that is no record.
+func (s *Survey) NoteGrant(lock, owner string, left command.Span) {
+	s.Held.Add(lock, time.Duration(left))
+	if owner == input.TakeoverOwner {
+		s.Reserved.Add(lock, time.Duration(left))
+	}
+}
+
+// NoteWaiter adds a waiter.
+func (s *Survey) NoteWaiter(lock string, ttl command.Span) { s.Waiting.Add(lock, time.Duration(ttl)) }
 
 // Record is a lock that only stores finished work, or the state of a job. No work runs under it.
 type Record struct {

@@ -52,7 +52,9 @@ func refusalIn(rep *replica.Reply, cmd *command.Command, limits *replica.Limits)
 		f.Details["version"] = version
 		f.Details["retry_after_ms"] = strconv.FormatInt(adviceFor(&res.Lock, rep).InitialBackoff.Milliseconds(), 10)
 	case pb.ErrorCode_NOT_LOCK_OWNER, pb.ErrorCode_VERSION_MISMATCH:
-		f.Details["version"] = version
+		if res.Lock.Owner != input.TakeoverOwner { // its token would look like that of a second holder
+			f.Details["version"] = version
+		}
 	case pb.ErrorCode_LOCK_NOT_HELD:
 		f.Details["last_version"] = version
 	case pb.ErrorCode_WAIT_QUEUE_FULL:

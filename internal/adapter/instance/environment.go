@@ -1,0 +1,53 @@
+package instance
+
+import (
+	"errors"
+
+	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+)
+
+// A copy of the arbiter's database gives another environment the same cluster ID, and maybe the same secret.
+// Its instances take the copied record over, which begins a generation. So the generation tells the two apart,
+// also when an instance of one gets an address that the other remembers.
+
+// errOtherGeneration is also the answer for a moment after a takeover, until both have read the record.
+var errOtherGeneration = errors.New("the two instances know different generations of the arbiter's record, so one may use a copy of the other's database")
+
+// ownGeneration is the generation that this instance takes for its cluster's, or 0.
+func (in *Instance) ownGeneration(k *knowledge) int64 {
+	switch {
+	case in.cfg.Arbiter == nil:
+		return 0
+	case k.Confirmed == 0 && k.arbiter.known != nil:
+		return k.arbiter.known.Generation
+	}
+	return k.Confirmed
+}
+
+// checkGeneration refuses an instance that may belong to another environment. If it belongs to a later
+// generation of this one, the record will show that.
+func (in *Instance) checkGeneration(k *knowledge, from *autopilot.Report) error {
+	own := in.ownGeneration(k)
+	bothKnown := own != 0 && from.Generation != 0
+	if !bothKnown || from.Arbiter != k.Arbiter || from.Generation == own {
+		return nil
+	}
+	if from.Generation > own && !in.hasLeader(k) {
+		in.askArbiter()
+	}
+	return errOtherGeneration
+}
+
+// isUninvited reports whether a cluster has dialled a newcomer that has an arbiter. It may remember this address
+// from another instance. The newcomer finds its own cluster through Join, or through a renewed record.
+func (in *Instance) isUninvited(k *knowledge, from *autopilot.Report) bool {
+	return in.cfg.Arbiter != nil && k.Cluster == 0 && from.Cluster != 0
+}
+
+// liveWriter is the address of the record's last writer, if that is known to use this very database; otherwise "".
+func (k *knowledge) liveWriter() string {
+	if r := k.arbiter.known; r != nil && r.Generation == k.Confirmed {
+		return r.Writer
+	}
+	return ""
+}

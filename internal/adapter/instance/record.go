@@ -1,0 +1,94 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
+)
+
+// requestLimit leaves time for a second request if the first one hangs at the end of an outage.
+func (in *Instance) requestLimit() time.Duration {
+	return in.stretch(min(in.grace()/8, 10*time.Second))
+}
+
+// loadRecord returns nil if there is no record. With a *mandate.Foreign, it still returns the version.
+func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
+	defer cancel()
+	data, version, err := in.cfg.Arbiter.Load(ctx)
+	if err == nil {
+		r, err = mandate.OpenRecord(data, in.cfg.Sign)
+	}
+	if r != nil {
+		err = r.CheckCluster(in.currentState().Cluster, in.cfg.Node.ClusterName)
+	}
+	in.update(func(k *knowledge) {
+		if r != nil && err == nil {
+			err = in.takeRecord(k, r)
+		}
+		_, foreign := errors.AsType[*mandate.Foreign](err)
+		k.arbiter.asked, k.arbiter.unreadable = true, err != nil && !foreign
+	})
+	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
+		err = fmt.Errorf("%v: %w", named, err)
+	}
+	return r, version, err
+}
+
+// takeRecord learns from a record with this cluster's ID, unless that is a copy from another environment. in.mu is held.
+func (in *Instance) takeRecord(k *knowledge, r *mandate.Record) error {
+	last := k.arbiter.lastRead
+	k.arbiter.lastRead = r
+	renewed := last != nil && last.Generation == r.Generation && last.Sequence < r.Sequence // nobody renews a copy
+	if renewed {
+		k.Confirmed = max(k.Confirmed, r.Generation)
+	}
+	// While a member has a mandate and a leader, nobody can have taken over from it.
+	stillServes := in.mandateLeft(k) > 0 && k.seat.loop.Leader().Lead != 0
+	if stillServes && r.Generation > k.Confirmed {
+		return &mandate.Foreign{Record: r, Cause: "the record is of a later generation, although this cluster is still serving"}
+	}
+
+	k.Arbiter = r.ID
+	if k.Cluster == 0 {
+		k.HeardOf = r.Cluster // for an operator's recovery
+	}
+	known := k.arbiter.known
+	rolledBack := known.IsAfter(r) && known.Cluster == r.Cluster
+	knownWasACopy := rolledBack && renewed && known.Generation > k.Confirmed
+	if !rolledBack || knownWasACopy {
+		k.arbiter.known = r
+	}
+	return nil
+}
+
+// swap writes next, which nobody may change afterwards.
+func (in *Instance) swap(ctx context.Context, version string, next *mandate.Record) error {
+	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
+	defer cancel()
+	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), bootstrap.RandomID()
+	data, err := next.Seal(in.cfg.Sign)
+	if err == nil {
+		err = in.cfg.Arbiter.Swap(ctx, version, data)
+	}
+	if err != nil {
+		return err
+	}
+	in.update(func(k *knowledge) {
+		k.arbiter.known, k.arbiter.lastRead, k.arbiter.proved = next, next, true
+		k.Arbiter, k.Confirmed = next.ID, max(k.Confirmed, next.Generation)
+	})
+	return nil
+}
+
+func (in *Instance) closeArbiter() error {
+	if store, ok := in.cfg.Arbiter.(io.Closer); ok {
+		return store.Close()
+	}
+	return nil
+}

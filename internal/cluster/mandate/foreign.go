@@ -1,0 +1,64 @@
+package mandate
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+// maxGrace is the longest grace period that an instance can be given.
+const maxGrace = 24 * time.Hour
+
+// Foreign is the error for a record of another cluster. While that cluster renews it, two services share
+// one record by mistake. If nobody does, it has come with a copy of a database, or its cluster is gone.
+// Then it counts as deleted, except that its tokens and leases are respected.
+type Foreign struct {
+	// Record may lack a valid MAC. So it can only make this cluster wait, and lift its tokens.
+	Record *Record
+	Cause  string
+}
+
+func (f *Foreign) Error() string {
+	return fmt.Sprintf("%s; it was last written from %.100q, and is replaced if nobody renews it; otherwise give each service its own record", f.Cause, f.Record.Writer)
+}
+
+// isPlausible keeps an edited record from using up the tokens.
+func (r *Record) isPlausible() bool {
+	const room = fsm.MaxTokenFloor / 16
+	return r.Tokens < fsm.MaxTokenFloor-room && r.Longest.Grace <= maxGrace && len(r.Longest.TTL.ByName) <= fsm.MaxNamedLeases
+}
+
+// CheckCluster returns a *Foreign if the record is not of this cluster. The ID is 0 if it is not known.
+func (r *Record) CheckCluster(cluster uint64, name string) error {
+	if r.ClusterName == name && r.Cluster == cmp.Or(cluster, r.Cluster) {
+		return nil
+	}
+	return &Foreign{r, fmt.Sprintf("the record belongs to another cluster (%.64q, ID %016x)", r.ClusterName, r.Cluster)}
+}
+
+// IsUnattended reports whether a record that is unchanged for so long has no living leader. That is enough
+// for a leader with a mandate to replace it, because nobody can have taken over from that leader.
+func (f *Foreign) IsUnattended(unchanged time.Duration) bool {
+	return unchanged >= missedRenewals*RenewalInterval(f.Record.Longest.Grace)
+}
+
+// Replacement is own with tokens above the foreign ones, for a leader to write.
+func (f *Foreign) Replacement(own Record) Record {
+	own.liftTokensAbove(f.Record)
+	return own
+}
+
+// AsAbandoned is a record of the candidate's cluster, for MayTakeOver and Successor. The foreign one may be
+// of the same service with an earlier secret. So the candidate waits for its mandates and leases, too.
+func (f *Foreign) AsAbandoned(known *Record, fresh Record) *Record {
+	r := fresh
+	r.Off = f.Record.Off
+	if known != nil {
+		r = newest(nil, known)
+	}
+	r.Writer, r.Tokens = f.Record.Writer, max(r.Tokens, f.Record.Tokens)
+	r.Longest = r.Longest.covering(r.Current).covering(f.Record.Longest)
+	return &r
+}

@@ -18,6 +18,9 @@ type lateHost struct {
 // findOwnAddress sets AdvertisePeer.
 func (c *Config) findOwnAddress() error {
 	host, port, err := net.SplitHostPort(c.PeerListener.Addr().String())
+	if err == nil && isWildcard(host) && c.findsPeersByRecord() {
+		host = locate.DefaultHost(context.Background())
+	}
 	if err == nil && isWildcard(host) {
 		ctx, cancel := context.WithTimeout(context.Background(), readyLimit)
 		defer cancel()

@@ -26,16 +26,16 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// Config configures one instance. Most services set only DataDir, Join, Secret, Logger and perhaps
-// Ephemeral, and get most of those from [ConfigFromEnv]. [Settings] lists each field's environment
-// variable and flag.
+// Config configures one instance. Most services set only Arbiter, and call [Run]. [Settings] lists
+// each field's environment variable and flag.
 //
 // [Settings]: https://github.com/raftlock/raftlock/blob/main/docs/reference/settings.md
 type Config struct {
 	// --- Every instance ---
 
-	// DataDir is this instance's data directory. It is required, must not be shared, and is created
-	// if it does not exist. With Join, it may be ephemeral storage; see Ephemeral. In the other
+	// DataDir is this instance's data directory. It must not be shared, and is created if it does
+	// not exist. With an Arbiter, the default is a private directory in the user's cache or temporary
+	// directory, which Close removes. Otherwise it is required. With Join, it may be ephemeral storage; see Ephemeral. In the other
 	// modes it must be persistent; see [raftlock.ErrDiskLost] and Readmit. A relative path is
 	// resolved against the working directory at startup.
 	//
@@ -44,7 +44,7 @@ type Config struct {
 	// the old member can cause a new member in that directory to fail.
 	DataDir string
 	// Name identifies this instance. It must be unique in the cluster, and consist of 1 to 64 bytes
-	// of UTF-8 without control characters. With Join, the default is the host name and a random
+	// of UTF-8 without control characters. With Arbiter or Join, the default is the host name and a random
 	// suffix. Otherwise it is required, and must not change.
 	Name string
 	// ClusterName prevents members of different clusters from connecting to each other by mistake.
@@ -54,14 +54,22 @@ type Config struct {
 	// "process" with the instance's name. If Logger is nil, nothing is logged.
 	Logger *slog.Logger
 
-	// --- The mode: set one of these ---
+	// --- The mode: set one of these, or both Arbiter and Join ---
 
+	// Arbiter is a record in your database, through which the instances find each other, bootstrap
+	// their cluster, and recover it after any loss. Use [arbiter.OpenSQL], with the same record on all
+	// instances, or [arbiter.Kubernetes]. Lock calls do not go through the arbiter, but they stop if
+	// it is unavailable for longer than ArbiterGrace.
+	//
+	// With an Arbiter, Ephemeral is implied, and Join and DataDir are optional. Without Join, so is
+	// Secret, if the arbiter is a SQL database. What this package says of Join then holds, too.
+	Arbiter arbiter.Store
 	// Join lets the cluster choose its voters among any number of instances. It is a DNS name that
 	// lists all instances, or their addresses, each as host:port. An entry may be a comma-separated
 	// list. Addresses other than loopback require Secret or PeerTLS.
 	//
-	// The instances of a new cluster wait until `raftlock init` bootstraps it, unless AutoInit is
-	// set.
+	// The instances of a new cluster wait until `raftlock init` bootstraps it, unless Arbiter or
+	// AutoInit is set.
 	Join []string
 	// Standalone bootstraps a single-member cluster. Without it, Open rejects an InitialCluster
 	// that lists no other member, because several instances started that way would form separate
@@ -81,18 +89,13 @@ type Config struct {
 	// on all instances. A non-member fails to start if an address has no host, such as ":7101".
 	InitialCluster map[string]string
 
-	// --- With Join ---
+	// --- With Arbiter or Join ---
 
 	// Ephemeral declares that DataDir is deleted with this instance, like a pod's emptyDir. When an
 	// ephemeral voter is closed, it waits for a replacement. If there is none after 4 s, or after
 	// half of LeaveTimeout if that is set, it leaves the cluster anyway, unless it is the last
 	// voter. Instances with persistent storage are preferred as voters.
 	Ephemeral bool
-	// Arbiter lets a cluster without persistent storage bootstrap and recover by itself, without
-	// `raftlock init` or `raftlock recover`. It requires Ephemeral. Use [arbiter.SQL] or
-	// [arbiter.Kubernetes], with the same record on all instances. Lock calls do not go through
-	// the arbiter, but they stop if it is unavailable for longer than ArbiterGrace.
-	Arbiter arbiter.Store
 	// ArbiterGrace is how long the cluster keeps serving without its arbiter. It is also how long
 	// new instances wait before they replace a cluster that has lost its quorum. The default is one
 	// minute, and the range is 10 s to 24 h. The leader's value applies.
@@ -108,7 +111,8 @@ type Config struct {
 	// a voter. The default is 20 s.
 	LeaveTimeout time.Duration
 	// AdvertisePeer is the address at which other instances reach this one. The default is the
-	// listen address, or the local IP address that is used to reach the others.
+	// listen address, or the local IP address that is used to reach the others. Without Join, that is
+	// the address of the default route, or loopback with SQLite.
 	AdvertisePeer string
 	// AutoInit bootstraps a cluster without `raftlock init`. It does so once all addresses in Join
 	// respond, there are at least three instances, and none of them has ever been in contact with a
@@ -137,6 +141,9 @@ type Config struct {
 	// secret. To rotate it, list several secrets, separated by commas: the first signs
 	// certificates, and all are trusted. A byte order mark, quotes, and comments that begin with #
 	// are ignored.
+	//
+	// With a SQL arbiter and without Join, the default is a secret that the first instance generates,
+	// and stores with the arbiter's record. A secret that you set here is never stored.
 	Secret string
 	// CertificateHosts adds host names or IP addresses to the certificate derived from Secret, such
 	// as that of a load balancer. HTTPS callers need them to verify the certificate. An entry may
@@ -172,6 +179,7 @@ type Config struct {
 
 	// ListenPeer is the host:port on which to listen for peers. Port 0 picks a free port; see
 	// [Member.PeerAddr]. With Join, the default is the port of AdvertisePeer, or else that of Join.
+	// With only an Arbiter, it is 7101, or a free port if that is in use.
 	// Otherwise it is this member's address in InitialCluster, or a free loopback port if
 	// InitialCluster is empty.
 	ListenPeer string
@@ -293,9 +301,10 @@ type Config struct {
 	// configures [Member.Client], like the field of the same name in [client.Config].
 	Stream client.StreamMode
 
-	env  environment     // of ConfigFromEnv
-	keys *secret.Keyring // of Secret; nil without one
-	late *lateHost       // nil if AdvertisePeer is sure
+	env             environment     // of ConfigFromEnv
+	keys            *secret.Keyring // of Secret; nil without one
+	generatedSecret string          // "" unless the secret is the one that is stored with the arbiter's record
+	late            *lateHost       // nil if AdvertisePeer is sure
 }
 
 // ParseCluster parses a list of the form "n1=host:port,n2=host:port" for Config.InitialCluster.
@@ -347,6 +356,10 @@ func (c *Config) setDefaults() {
 		c.Audit = c.Logger.With("log", "audit")
 	}
 	c.Logger = logname.With(c.Logger, c.Name) // after Audit, whose records have a fixed format
+	c.Ephemeral = c.Ephemeral || c.Arbiter != nil && (len(c.Join) > 0 || c.findsPeersByRecord())
+	if c.findsPeersByRecord() {
+		return
+	}
 	if len(c.Join) > 0 {
 		if c.Join = parse.List(strings.Join(c.Join, ",")); len(c.Join) == 0 {
 			c.Join = []string{""} // an empty variable: validateJoin names it
@@ -401,7 +414,7 @@ func (c *Config) validate() error {
 
 // validateCommon checks what does not depend on Join.
 func (c *Config) validateCommon(fault func(field, format string, args ...any)) {
-	if c.DataDir == "" {
+	if c.DataDir == "" && c.Arbiter == nil {
 		fault("DataDir", "is required: give each member its own persistent directory")
 	}
 	if !canListen(c.PeerTLS, c.PeerTLSFiles) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -39,25 +40,60 @@ import (
 //
 // [Settings]: https://github.com/raftlock/raftlock/blob/main/docs/reference/settings.md
 func ConfigFromEnv() (Config, error) {
-	cfg := Config{env: environment{warnings: settings.Warnings()}}
+	var cfg Config
+	if err := cmp.Or(cfg.readVariables(), cfg.checkModeFromEnv()); err != nil {
+		return Config{}, withWarnings(err)
+	}
+	return cfg, nil
+}
+
+// FillFromEnv sets each empty field of c from its environment variable, as [ConfigFromEnv] would. It
+// requires no variable. [Run] calls it; call it yourself before [Open] or [Start]. It does nothing
+// if c has been read from the environment before.
+func (c *Config) FillFromEnv() error {
+	if c.env.read {
+		return nil
+	}
+	return withWarnings(c.readVariables())
+}
+
+// readVariables fills the fields that are empty.
+func (c *Config) readVariables() error {
+	c.env = environment{read: true, warnings: settings.Warnings()}
+	own := *c
 	var errs []error
 	for _, setting := range settings.Member() {
-		errs = append(errs, cfg.readVariable(setting))
-	}
-	if cfg.Secret == "" {
-		errs = append(errs, cfg.readVariable(settings.Setting{Name: "secret", Field: "Secret"}))
-	}
-	if cfg.Standalone {
-		cfg.Name, cfg.DataDir = cmp.Or(cfg.Name, "standalone"), cmp.Or(cfg.DataDir, "raftlock-data")
-	}
-	if err := cmp.Or(errors.Join(errs...), cfg.checkModeFromEnv()); err != nil {
-		for _, warning := range settings.Warnings() { // Open will not log them, and one may be the cause
-			err = fmt.Errorf("%w; %s", err, warning)
+		if setting.Field == "" || reflect.ValueOf(setting.In(&own)).Elem().IsZero() {
+			errs = append(errs, c.readVariable(setting))
 		}
-		return Config{}, err
 	}
-	cfg.env.peerFiles, cfg.env.clientFiles, cfg.env.peerCheck = cfg.PeerTLSFiles, cfg.ClientTLSFiles, cfg.PeerCheck
-	return cfg, nil
+	if c.Secret == "" {
+		errs = append(errs, c.readVariable(settings.Setting{Name: "secret", Field: "Secret"}))
+	}
+	if c.Standalone {
+		c.Name, c.DataDir = cmp.Or(c.Name, "standalone"), cmp.Or(c.DataDir, "raftlock-data")
+	}
+	if own.PeerTLSFiles == (TLSFiles{}) {
+		c.env.peerFiles = c.PeerTLSFiles
+	}
+	if own.ClientTLSFiles == (TLSFiles{}) {
+		c.env.clientFiles = c.ClientTLSFiles
+	}
+	if own.PeerCheck == "" {
+		c.env.peerCheck = c.PeerCheck
+	}
+	return errors.Join(errs...)
+}
+
+// withWarnings adds the warnings to an error. Open will not log them, and one may be the cause.
+func withWarnings(err error) error {
+	if err == nil {
+		return nil
+	}
+	for _, warning := range settings.Warnings() {
+		err = fmt.Errorf("%w; %s", err, warning)
+	}
+	return err
 }
 
 func (c *Config) readVariable(setting settings.Setting) error {

@@ -16,6 +16,7 @@ import (
 // environment is what ConfigFromEnv leaves to Open. Only then are the logger and the
 // program's own changes known.
 type environment struct {
+	read     bool
 	warnings []string
 	policy   *envPolicy // nil without the variable
 

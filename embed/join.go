@@ -41,6 +41,11 @@ func openJoined(a *assembly) (core, error) {
 	if err := cfg.checkOwnCertificate(a.certs); err != nil {
 		return nil, err
 	}
+	if cfg.DataDir == "" {
+		if err := a.openScratch(); err != nil {
+			return nil, err
+		}
+	}
 	disk, err := walstore.OpenInstanceDir(a.storeConfig())
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
@@ -55,15 +60,23 @@ func openJoined(a *assembly) (core, error) {
 		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
 		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance, Relocate: cfg.relocator(),
 		Arbiter: cfg.Arbiter, ArbiterGrace: cfg.ArbiterGrace, Sign: cfg.signer(),
-		Resolve: func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, cfg.Join) },
+		Secret: a.storedSecret(), Resolve: cfg.resolver(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	a.certs.log.Info("starting raftlock", "instance", in.Name(), "version", buildinfo.Version(), "join", strings.Join(cfg.Join, ","),
+	a.certs.log.Info("starting raftlock", "instance", in.Name(), "version", buildinfo.Version(), "join", cmp.Or(strings.Join(cfg.Join, ","), "through the arbiter"),
 		"peer_address", cfg.AdvertisePeer, "client_address", cmp.Or(cfg.AdvertiseClient, "none"), "data_dir", cfg.DataDir)
 	a.members, a.voters = membership{joined{in}.administered}, in.Voters
 	return joined{in}, nil
+}
+
+// resolver is instance.Config.Resolve.
+func (c *Config) resolver() func(context.Context) ([]string, error) {
+	if c.findsPeersByRecord() {
+		return nil
+	}
+	return func(ctx context.Context) ([]string, error) { return locate.Resolve(ctx, c.Join) }
 }
 
 // administered returns the node for a call about members. Such calls are not forwarded.
@@ -108,8 +121,10 @@ func listenByJoin(cfg *Config, bind listenFunc) (l net.Listener, err error) {
 	case isLoopback(cfg.AdvertisePeer):
 		return bind(cfg.AdvertisePeer)
 	case cfg.AdvertisePeer != "" || slices.ContainsFunc(cfg.Join, isElsewhere):
-		_, port, _ := net.SplitHostPort(cmp.Or(cfg.AdvertisePeer, cfg.Join[0]))
+		_, port, _ := net.SplitHostPort(cmp.Or(cfg.AdvertisePeer, cfg.firstOfJoin()))
 		return bind(":" + port)
+	case cfg.findsPeersByRecord():
+		return listenWithoutJoin(cfg)
 	}
 	for _, addr := range cfg.Join {
 		if l, err = net.Listen("tcp", addr); err == nil {

@@ -34,7 +34,6 @@ func (c *Config) validateJoin() error {
 		{c.Voters != 0 && c.Voters != 3 && c.Voters != 5, "Voters", "must be 3 or 5"},
 		{c.AutoInit && c.InitPause == 0 && c.Arbiter == nil, "InitPause", "is required with AutoInit: set it to the longest TTL that your programs use"},
 		{!c.AutoInit && c.InitPause != 0 && c.Arbiter == nil, "InitPause", "needs AutoInit: without it, pass --pause to `raftlock init`"},
-		{c.Arbiter != nil && !c.Ephemeral, "Arbiter", "needs Ephemeral: a takeover discards the logs of voters that it cannot reach"},
 		{c.Arbiter == nil && c.ArbiterGrace != 0, "ArbiterGrace", "needs Arbiter"},
 		{c.ArbiterGrace != 0 && (c.ArbiterGrace < 10*time.Second || c.ArbiterGrace > 24*time.Hour), "ArbiterGrace", "must be within 10s and 24h"},
 		{c.VoterGrace < 0, "VoterGrace", "must not be negative"},
@@ -71,6 +70,10 @@ func (c *Config) validateJoinAddresses(fault func(field, format string, args ...
 	if c.AdvertisePeer != "" {
 		check("AdvertisePeer", c.AdvertisePeer)
 	}
+	if c.findsPeersByRecord() {
+		c.validateWithoutAddresses(fault)
+		return
+	}
 	all := append([]string{c.AdvertisePeer, c.ListenPeer}, c.Join...)
 	if c.PeerListener != nil {
 		all = append(all, c.PeerListener.Addr().String())
@@ -85,8 +88,11 @@ func (c *Config) validateWithoutJoin(fault func(field, format string, args ...an
 	if c.AdvertisePeer != "" || c.Zone != "" || c.Voters != 0 || c.Ephemeral || c.AutoInit || c.InitPause != 0 || c.VoterGrace != 0 || c.LeaveTimeout != 0 {
 		fault("Join", "is required for AdvertisePeer, Zone, Voters, VoterGrace, LeaveTimeout, Ephemeral, AutoInit and InitPause")
 	}
-	if c.Arbiter != nil || c.ArbiterGrace != 0 {
-		fault("Arbiter", "needs Join and Ephemeral: fixed and standalone members recover from their disks")
+	if c.Arbiter == nil && c.ArbiterGrace != 0 {
+		fault("ArbiterGrace", "needs Arbiter")
+	}
+	if c.Arbiter != nil {
+		fault("Arbiter", "replaces InitialCluster and Standalone (RAFTLOCK_STANDALONE): set only one of them")
 	}
 }
 
@@ -101,6 +107,13 @@ func (c *Config) checkFormerInstance() error {
 		"because fencing tokens can decrease if all directories are empty (docs/guides/fixed-members.md)", raftlock.ErrWrongCluster, c.DataDir)
 }
 
+func (c *Config) firstOfJoin() string {
+	if len(c.Join) == 0 {
+		return ""
+	}
+	return c.Join[0]
+}
+
 func isElsewhere(addr string) bool { return addr != "" && !isLoopback(addr) }
 
 func (c *Config) hasPeerTLS() bool   { return c.PeerTLS != nil || c.PeerTLSFiles.Cert != "" }
@@ -108,7 +121,7 @@ func (c *Config) hasClientTLS() bool { return c.ClientTLS != nil || c.ClientTLSF
 
 // setJoinTLS completes the TLS, once this instance knows its address.
 func (c *Config) setJoinTLS() {
-	host, _, _ := net.SplitHostPort(c.Join[0])
+	host, _, _ := net.SplitHostPort(c.firstOfJoin())
 	switch {
 	case c.keys != nil:
 		c.ClientTLS = c.keys.TLSFor(c.currentHosts())

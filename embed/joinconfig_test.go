@@ -30,8 +30,7 @@ func TestJoinRefusesBadSettings(t *testing.T) {
 		"passphrase":             {Join: local, Secret: "hunter2"},
 		"Join: is required":      {Name: "n1", Standalone: true, Zone: "a"},
 
-		"Arbiter: needs Ephemeral":    {Join: local, Arbiter: new(arbitertest.Memory)},
-		"Arbiter: needs Join":         {Name: "n1", Standalone: true, Arbiter: new(arbitertest.Memory)},
+		"Arbiter: replaces":           {Name: "n1", Standalone: true, Arbiter: new(arbitertest.Memory)},
 		"ArbiterGrace: needs Arbiter": {Join: local, Ephemeral: true, ArbiterGrace: time.Minute},
 		"ArbiterGrace: must be":       {Join: local, Ephemeral: true, Arbiter: new(arbitertest.Memory), ArbiterGrace: time.Second},
 		"config: Arbiter: ":           {Join: local, Ephemeral: true, Arbiter: arbiter.SQL(nil, fence.PostgreSQL, "billing")},

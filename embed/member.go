@@ -46,8 +46,9 @@ type Member struct {
 	apiGate  *admission.Gate
 	apiShed  atomic.Uint64 // the acquires that have given up at apiGate
 	certs    *certificates
-	watching sync.WaitGroup // the goroutines that watch certs and host
-	outlet   *outlet        // nil when nobody is served outside of the process
+	scratch  *walstore.Scratch // nil if DataDir was given
+	watching sync.WaitGroup    // the goroutines that watch certs and host
+	outlet   *outlet           // nil when nobody is served outside of the process
 
 	wasReady atomic.Bool // ReadinessHandler has answered 200
 
@@ -73,7 +74,7 @@ func Open(cfg Config) (*Member, error) {
 }
 
 // Start is like [Open], but waits until the instance can serve calls. ctx limits only this wait.
-// Give it a deadline, because a new cluster waits for "raftlock init", or for all fixed members. If
+// Give it a deadline: a new cluster may wait for its arbiter, "raftlock init", or all fixed members. If
 // ctx is done first, the error says what is missing. If the member fails during the wait, Start
 // returns the cause, such as [raftlock.ErrDiskLost]. If Start fails, it leaves nothing open.
 //
@@ -181,8 +182,17 @@ func (m *Member) RegisterDiagnostics(registrar grpc.ServiceRegistrar) {
 // Without a quorum, it fails on all instances. For a readiness probe, see [Member.ReadinessHandler].
 func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler() }
 
-// Close shuts the instance down gracefully. With Join, a voter first waits up to LeaveTimeout for a
-// replacement, and keeps serving in the meantime.
+// Leave hands this instance's vote to another, and returns when that is done, or after LeaveTimeout.
+// The member keeps serving until Close, but does not become a voter again. With fixed members,
+// Leave does nothing.
+//
+// Call it as soon as the shutdown begins, so that the cluster keeps its quorum if the process is killed
+// while it finishes its work. [Run] does that. With Open or Start, write:
+//
+//	context.AfterFunc(ctx, member.Leave)
+func (m *Member) Leave() { m.core.Leave() }
+
+// Close shuts the instance down gracefully. It first does what [Member.Leave] does.
 //
 // Close then waits up to 3 s for releases in progress, and for work under [client.Do],
 // [client.Lead] or a mutex.Set whose context is done. A Set also releases the idle locks that it
@@ -224,6 +234,9 @@ func (m *Member) close() error {
 		m.outlet.close()
 	}
 	m.watching.Wait()
+	if m.scratch != nil {
+		err = errors.Join(err, m.scratch.Close())
+	}
 	return err
 }
 

@@ -34,7 +34,7 @@ type mode struct {
 
 func (c *Config) mode() mode {
 	switch {
-	case len(c.Join) > 0:
+	case len(c.Join) > 0, c.findsPeersByRecord():
 		return mode{prepareJoined, openJoined}
 	case c.isClient():
 		return mode{prepareRemote, openRemote}
@@ -92,6 +92,9 @@ func (a *assembly) cleanUp(why error) error {
 		}
 	}
 	a.closeListeners()
+	if a.scratch != nil {
+		why = errors.Join(why, a.scratch.Close())
+	}
 	return why
 }
 

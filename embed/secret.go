@@ -15,6 +15,10 @@ import (
 
 // applySecret turns Secret into the TLS of both ports. The configuration keeps only the keys.
 func (c *Config) applySecret() (err error) {
+	if c.needsGeneratedSecret() {
+		c.Secret = secret.New()
+		c.generatedSecret = c.Secret
+	}
 	if err := c.cleanCertificateHosts(); err != nil || c.Secret == "" {
 		return err
 	}

@@ -43,6 +43,9 @@ type DeploymentConfig struct {
 	// Init nor Recover.
 	Arbiter      bool
 	ArbiterGrace time.Duration
+	// WithoutJoin leaves embed.Config.Join empty, so the instances find each other through the arbiter's
+	// record, as with embed.Run. It requires Arbiter.
+	WithoutJoin bool
 }
 
 // A Deployment simulates the instances of a service that uses embed.Config.Join, with in-memory
@@ -141,6 +144,9 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 	if cfg.Voters = cmp.Or(cfg.Voters, 3); cfg.Voters != 3 && cfg.Voters != 5 || min(cfg.VoterGrace, cfg.InitPause, cfg.ArbiterGrace) < 0 {
 		tb.Fatalf("testcluster: Voters must be 3 or 5, and no duration may be negative: %+v", cfg)
 	}
+	if cfg.WithoutJoin && !cfg.Arbiter {
+		tb.Fatalf("testcluster: WithoutJoin requires Arbiter")
+	}
 	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: newDeploymentHistory(), listed: map[string]listing{}}
 	d.front = &front{doors: map[string]*door{}}
 	d.arbiter = &Arbiter{dice: dice(cfg.Seed, "arbiter", "")}
@@ -196,6 +202,9 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	}
 	if d.cfg.Arbiter {
 		disk.ephemeral, cfg.Ephemeral = true, true
+		if d.cfg.WithoutJoin {
+			cfg.Resolve = nil
+		}
 		cfg.Arbiter, cfg.ArbiterGrace, cfg.Audit = arbiterLink{d.arbiter, i}, d.cfg.ArbiterGrace, slog.New(takeoverLog{log, d.recorder})
 	}
 	var err error

@@ -200,7 +200,9 @@ func (a *arbitration) isInAHurry(k *knowledge) bool {
 		return false
 	}
 	if a.last.isLeader {
-		return k.view.Voters() == 2 && !r.Off && !r.Pair.IsComplete() // the second voter is not ready before the mark
+		pairIsUnmarked := k.view.Voters() == 2 && !r.Off && !r.Pair.IsComplete() // the second voter is not ready before the mark
+		needsSuccessors := !a.cfg.hasJoin() && slices.ContainsFunc(k.view.Instances, func(r autopilot.Report) bool { return r.Closing })
+		return pairIsUnmarked || needsSuccessors // those come when they have seen a renewal
 	}
 	awaitsRenewal := k.Confirmed != r.Generation && a.watch.Unchanged < 2*a.renewalInterval()
 	return !a.last.hasLeader && awaitsRenewal

@@ -34,6 +34,9 @@ type arbiterState struct {
 	failure      error // of the last visit
 	failingSince time.Time
 	obstacle     error // to a takeover
+	// unreached is why the record's writer does not answer, and unreachedIn the record at the first such failure.
+	unreached   error
+	unreachedIn *mandate.Record
 
 	// A leader notes the locks that wait after a takeover, and the TTL for which all would wait if too many had long ones.
 	reserved map[string]time.Duration
@@ -50,8 +53,8 @@ type arbiterState struct {
 
 // arbiterLog is what the log has said about the arbiter.
 type arbiterLog struct {
-	warnedAt, leftOutAt, overflowAt time.Time
-	mandated, off                   bool
+	warnedAt, leftOutAt, overflowAt, unreachedAt time.Time
+	mandated, off                                bool
 }
 
 func (a *arbitration) noteOutcome(err error) {
@@ -93,6 +96,10 @@ func (a *arbitration) logChanges() {
 			audit.Info("arbiter", "event", "mandate ended")
 		}
 	}
+	if a.cannotReachCluster(&k) && time.Since(l.unreachedAt) >= warnInterval {
+		l.unreachedAt = time.Now()
+		a.log.Warn("cannot reach the cluster", "reason", k.arbiter.unreached)
+	}
 	r := k.arbiter.known
 	if r == nil || !a.last.isLeader {
 		return
@@ -109,6 +116,11 @@ func (a *arbitration) logChanges() {
 		l.overflowAt = time.Now()
 		a.log.Warn("too many locks have a long TTL to record them by name; a takeover would pause all locks", "limit", fsm.MaxNamedLeases, "pause", k.arbiter.overflow)
 	}
+}
+
+// cannotReachCluster reports whether the record has been renewed since its writer has stopped answering. So that one is not dead.
+func (a *arbitration) cannotReachCluster(k *knowledge) bool {
+	return k.arbiter.unreached != nil && !a.last.hasLeader && k.arbiter.lastRead.IsAfter(k.arbiter.unreachedIn) && a.watch.Unchanged < 2*a.renewalInterval()
 }
 
 // noteLongLeases keeps a leader's findings for its status. An older build's renewal drops the names, which is no overflow.

@@ -65,7 +65,9 @@ func (in *Instance) markClosed() error {
 func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 	k := in.currentState()
 	r := k.arbiter.known
-	if !k.resigns || k.seat == nil || r == nil || r.Off || r.Work.LeftOut > 0 || k.arbiter.failure != nil {
+	recordKeepsAll := r != nil && !r.Off && r.Work.LeftOut == 0 && k.arbiter.failure == nil
+	hasWaited := k.resigns() || !in.cfg.hasJoin() // with Join, DNS may be about to list a successor
+	if k.seat == nil || !recordKeepsAll || !hasWaited {
 		return false
 	}
 	// A voter that was just removed must hear of that, or it would wait for its own timeout.

@@ -69,7 +69,7 @@ func (in *Instance) hearView(leader *autopilot.Report, v *protocol.View) {
 		in.hurry()
 	}
 	k.Cluster, k.Pause, v.LeaderCloses = leader.Cluster, v.Pause, leader.Closing
-	k.Confirmed = max(k.Confirmed, v.Arbiter.Generation)
+	k.Confirmed, k.arbiter.unreached = max(k.Confirmed, v.Arbiter.Generation), nil
 	in.takeView(v)
 }
 

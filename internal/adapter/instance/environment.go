@@ -1,9 +1,12 @@
 package instance
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
 )
 
 // A copy of the arbiter's database gives another environment the same cluster ID, and maybe the same secret.
@@ -50,4 +53,27 @@ func (k *knowledge) liveWriter() string {
 		return r.Writer
 	}
 	return ""
+}
+
+// noteWriter remembers why the record's writer does not answer.
+func (in *Instance) noteWriter(a autopilot.Answer) {
+	var unreached error
+	if a.Err != nil {
+		unreached = fmt.Errorf("the cluster is running, but this instance cannot reach it at %.100s (%.300w): allow TCP to that port between the instances, "+
+			"or set AdvertisePeer (RAFTLOCK_ADVERTISE_PEER) on each to an address that the others reach", a.Address, a.Err)
+	}
+	in.update(func(k *knowledge) {
+		if k.arbiter.unreached == nil {
+			k.arbiter.unreachedIn = k.arbiter.known
+		}
+		k.arbiter.unreached = unreached
+	})
+}
+
+// BelongsTo reports whether a data directory is that of a member of the record's generation.
+// stored is what Disk.Save has stored, and record is what the arbiter has.
+func BelongsTo(stored, record []byte) bool {
+	var s state
+	r := mandate.Peek(record)
+	return r != nil && json.Unmarshal(stored, &s) == nil && s.Arbiter == r.ID && s.Generation == r.Generation
 }

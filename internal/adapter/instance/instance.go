@@ -48,6 +48,8 @@ type Config struct {
 	Arbiter      arbiter.Store
 	ArbiterGrace time.Duration
 	Sign         mandate.Signer
+	// Secret is nil if the record is to hold none.
+	Secret StoredSecret
 
 	// DialOptions and Stream are for the host's client.
 	DialOptions []grpc.DialOption
@@ -62,7 +64,7 @@ type Config struct {
 	Disk      Disk
 	Transport raftlock.Transport
 	// Resolve returns the addresses behind Join. With an error, some are missing.
-	// It may be called concurrently.
+	// It may be called concurrently. It is nil without Join: then only the arbiter's record leads to the others.
 	Resolve func(context.Context) ([]string, error)
 	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
 	// behind Join, and to the instances that were heard. It may be called concurrently.
@@ -70,6 +72,16 @@ type Config struct {
 
 	resignAfter time.Duration // how long an ephemeral voter waits for a successor
 }
+
+// StoredSecret connects the instance's secret with the one beside the arbiter's record. Its methods may be called concurrently.
+type StoredSecret interface {
+	// Adopt offers the stored secret to an instance that has no cluster yet.
+	Adopt(stored string)
+	// ToStore returns the secret for the next write, or "". stored is the one that the record has had.
+	ToStore(stored string) string
+}
+
+func (c *Config) hasJoin() bool { return c.Resolve != nil }
 
 func (c *Config) setDefaults() {
 	c.Voters = cmp.Or(c.Voters, autopilot.MinVoters)
@@ -110,6 +122,10 @@ type Instance struct {
 
 	news atomic.Bool // something has changed since the last round of the founding
 
+	leaving   sync.Once // see Leave
+	leftAt    time.Time // when that was first called
+	leaveDone sync.Once
+
 	longTTLs, refusals, conflicts loglimit.Limiter
 
 	// These belong to the goroutine of run.
@@ -143,7 +159,7 @@ type knowledge struct {
 	inbound       *nodeTransport     // of the seat, from before its node runs
 	policy        client.RetryPolicy // for the client of each seat
 	closing       bool
-	resigns       bool // see autopilot.Report
+	resignsAt     time.Time // see resigns
 	view          protocol.View
 	viewAt        time.Time
 	viewDue       time.Time // from then on, it looks for another leader

@@ -14,21 +14,25 @@ const defaultResignAfter = 4 * time.Second
 
 // Leave announces that the instance closes, and waits up to LeaveTimeout until it has no seat.
 // Unless it is Ephemeral, it does not wait if there is no successor.
-// The host's calls work meanwhile, and afterwards.
+// The host's calls work meanwhile, and afterwards. Further calls wait for the same end, and share the timeout.
 func (in *Instance) Leave() {
-	in.update(func(k *knowledge) { k.closing = true })
+	in.leaving.Do(func() {
+		in.leftAt = time.Now()
+		in.update(func(k *knowledge) {
+			if k.closing = true; in.cfg.Ephemeral {
+				k.resignsAt = in.leftAt.Add(in.cfg.resignAfter)
+			}
+		})
+	})
 	in.hurry()
-	ctx, cancel := context.WithTimeout(in.life.Ctx, in.cfg.LeaveTimeout)
+	ctx, cancel := context.WithDeadline(in.life.Ctx, in.leftAt.Add(in.cfg.LeaveTimeout))
 	defer cancel()
-	if in.cfg.Ephemeral {
-		defer time.AfterFunc(in.cfg.resignAfter, func() { in.update(func(k *knowledge) { k.resigns = true }) }).Stop()
-	}
 	if k := in.currentState(); in.hasLeader(&k) {
 		in.ask(ctx, k.view.Leader) // or the leader could choose this instance after its end
 	}
 	for in.hasSeat() && ctx.Err() == nil {
 		if !in.cfg.Ephemeral && !in.hasSuccessor(ctx) {
-			in.log.Info("shutting down as a voter: no replacement available")
+			in.leaveDone.Do(func() { in.log.Info("shutting down as a voter: no replacement available") })
 			return
 		}
 		if in.mayCloseAlone(ctx) {
@@ -36,6 +40,13 @@ func (in *Instance) Leave() {
 		}
 		_ = in.life.Pause(ctx, in.interval) // its error is the loop's condition
 	}
+	in.leaveDone.Do(in.logKeptSeat)
+}
+
+// resigns reports whether an ephemeral voter gives its seat up also without a successor.
+func (k *knowledge) resigns() bool { return !k.resignsAt.IsZero() && !time.Now().Before(k.resignsAt) }
+
+func (in *Instance) logKeptSeat() {
 	switch k := in.currentState(); {
 	case k.seat == nil && !(in.cfg.Ephemeral && k.Recovery.Stopped) || in.life.Ctx.Err() != nil:
 	case in.cfg.Arbiter != nil && k.view.Voters() == 1:

@@ -16,6 +16,9 @@ import (
 
 // resolve returns the addresses behind Join. They may show that this instance has a better address.
 func (in *Instance) resolve(ctx context.Context) ([]string, error) {
+	if !in.cfg.hasJoin() {
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
 	defer cancel()
 	listed, err := in.cfg.Resolve(ctx)
@@ -190,6 +193,9 @@ func (in *Instance) poll(ctx context.Context, addr string, p *poll) {
 		asked := time.Now()
 		answer := in.ask(ctx, addr)
 		k := in.currentState()
+		if addr == k.liveWriter() && ctx.Err() == nil {
+			in.noteWriter(answer)
+		}
 		leader, viewed := addr == k.view.Leader, !k.viewAt.Before(asked)
 		if leader && !viewed {
 			in.missView(asked)

@@ -29,7 +29,7 @@ func holdsBack(v *protocol.View, r *autopilot.Report) bool {
 
 func (in *Instance) report(k *knowledge) *autopilot.Report {
 	r := &autopilot.Report{
-		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns,
+		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns(),
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: autopilot.Protocol,
 		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: k.Recovery.Stopped || k.Cluster == 0 && k.conflict != "" || in.awaitsArbiter(k) != "",
 		Arbiter: k.Arbiter, ArbiterFails: k.arbiter.unreadable, Generation: in.ownGeneration(k),

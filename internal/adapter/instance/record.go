@@ -22,6 +22,7 @@ func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version 
 	defer cancel()
 	data, version, err := in.cfg.Arbiter.Load(ctx)
 	if err == nil {
+		in.offerStoredSecret(data)
 		r, err = mandate.OpenRecord(data, in.cfg.Sign)
 	}
 	if r != nil {
@@ -38,6 +39,18 @@ func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version 
 		err = fmt.Errorf("%v: %w", named, err)
 	}
 	return r, version, err
+}
+
+// offerStoredSecret lets a newcomer use its cluster's secret. Later it keeps that, also if a copy replaces the record.
+func (in *Instance) offerStoredSecret(data []byte) {
+	k := in.currentState()
+	hasItsCluster := k.Confirmed != 0 && k.arbiter.known != nil
+	if in.cfg.Secret == nil || hasItsCluster {
+		return
+	}
+	if r := mandate.Peek(data); r != nil && r.Secret != "" {
+		in.cfg.Secret.Adopt(r.Secret)
+	}
 }
 
 // takeRecord learns from a record with this cluster's ID, unless that is a copy from another environment. in.mu is held.
@@ -72,6 +85,11 @@ func (in *Instance) swap(ctx context.Context, version string, next *mandate.Reco
 	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
 	defer cancel()
 	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), bootstrap.RandomID()
+	if in.cfg.Secret != nil {
+		next.Secret = in.cfg.Secret.ToStore(next.Secret)
+	} else {
+		next.Secret = ""
+	}
 	data, err := next.Seal(in.cfg.Sign)
 	if err == nil {
 		err = in.cfg.Arbiter.Swap(ctx, version, data)

@@ -76,6 +76,14 @@ func (in *Instance) clusterProblem(k *knowledge) string {
 	return "no cluster was found" + because(k.obstacle) + ": if this is the first start, run `raftlock init` once"
 }
 
+// inboundAdvice is for a newcomer that stays a learner. It reaches the leader, but the leader may not reach it.
+func (in *Instance) inboundAdvice(k *knowledge) string {
+	if k.view.Next.About != k.Name {
+		return ""
+	}
+	return fmt.Sprintf(" (if that lasts, check that the others reach it at %s, or set AdvertisePeer)", k.Address)
+}
+
 // tlsAdvice is the cure for a failed handshake, unless its text has one from certs.Source.Explain.
 func tlsAdvice(failure string) string {
 	if strings.Contains(failure, " both sides ") {
@@ -164,7 +172,7 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 		return health, nil
 	}
 	health.Status = client.HealthStatusNotServing
-	health.Message = cmp.Or(why, "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique"))
+	health.Message = cmp.Or(why, "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique")+s.in.inboundAdvice(&k))
 	return health, s.in.unavailable("Health", health.Message)
 }
 

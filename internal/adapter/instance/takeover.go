@@ -40,6 +40,8 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, at posit
 	var asked []autopilot.Survivor
 	onlyDelaysItsEnd := k.closing && (k.seat == nil || reason == mandate.WasClosed)
 	switch {
+	case obstacle != nil && a.cannotReachCluster(&k):
+		obstacle = k.arbiter.unreached
 	case obstacle != nil:
 	case !chans.IsClosed(a.unique), onlyDelaysItsEnd:
 		obstacle = errors.New("this instance is starting or stopping")
@@ -77,7 +79,7 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, at posit
 func (a *arbitration) candidate(k *knowledge, read *mandate.Record, at position) mandate.Candidate {
 	c := mandate.Candidate{
 		Known: k.arbiter.known, Unchanged: a.watch.Unchanged, TrustsPair: a.watch.TrustsPair(k.viewAt), TrustsClosed: a.watch.TrustsClosed(),
-		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster,
+		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster, Defers: k.seat == nil && !a.cfg.hasJoin(),
 	}
 	if at.alone && read != nil && read.Generation == k.Generation {
 		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended
@@ -200,6 +202,10 @@ func (in *Instance) workBeyond(r *mandate.Record, log *autopilot.Log) []fsm.Reco
 
 func (in *Instance) logTakeover(r *mandate.Record, jobRecords int) {
 	t := r.Began
+	if t.Reason == mandate.Bootstrap {
+		in.cfg.Audit.Info("init", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "pause", t.Pause, "token_above", r.Generation)
+		return
+	}
 	in.cfg.Audit.Info("takeover", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "generation", r.Generation,
 		"reason", t.Reason, "pause", t.Pause, "job_records", jobRecords, "may_have_lost", t.Lost())
 	if t.Lost() != "" {

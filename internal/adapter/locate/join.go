@@ -47,6 +47,18 @@ func OwnHost(ctx context.Context, join []string) (host string, sure bool) {
 	return cmp.Or(onlyHost(own), "127.0.0.1"), false
 }
 
+// DefaultHost returns this machine's address on its default route. Without one, that is its only address, or else loopback.
+func DefaultHost(ctx context.Context) string {
+	// These are reserved for documentation, so no other route leads there. Nothing is sent.
+	for _, anywhere := range []string{"203.0.113.1:9", "[2001:db8::1]:9"} {
+		if ip, err := netip.ParseAddr(sourceHost(ctx, anywhere)); err == nil && ip.IsGlobalUnicast() {
+			return ip.String()
+		}
+	}
+	own, _ := net.InterfaceAddrs() // a lone instance needs none
+	return cmp.Or(onlyHost(own), "127.0.0.1")
+}
+
 // BetterHost returns this machine's address on the route to the first group that has another
 // machine. It keeps the present one if that is as good.
 func BetterHost(ctx context.Context, present string, groups ...[]string) (_ string, found bool) {

@@ -44,8 +44,10 @@ func HasInstance(dir string) bool {
 }
 
 // Load returns the JSON that Save has stored, or nil.
-func (d *InstanceDir) Load() ([]byte, error) {
-	path := filepath.Join(d.own.dir, instanceStateName)
+func (d *InstanceDir) Load() ([]byte, error) { return loadInstanceState(d.own.dir) }
+
+func loadInstanceState(dir string) ([]byte, error) {
+	path := filepath.Join(dir, instanceStateName)
 	file, err := readWhole(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil

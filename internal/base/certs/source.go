@@ -86,6 +86,14 @@ func FollowSecret(base *tls.Config, file string) *Source {
 	return s
 }
 
+// Replace puts another configuration in the place of the base. It is for a source without files.
+func (s *Source) Replace(base *tls.Config) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.secret.value = base
+	s.mu.config = s.build()
+}
+
 // fault says why the current contents of a file are not in use, or returns "".
 func (s *Source) fault() string {
 	s.mu.Lock()

@@ -46,10 +46,10 @@ func (k *Keyring) TLS(hosts ...string) *tls.Config { return k.TLSFor(func() []st
 // TLSFor is TLS for hosts that may change.
 func (k *Keyring) TLSFor(hosts func() []string) *tls.Config {
 	pool := x509.NewCertPool()
-	for _, ca := range k.authorities {
+	for _, ca := range k.authorities() {
 		pool.AddCert(ca.cert)
 	}
-	own := &renewing{ca: k.authorities[0], hosts: hosts}
+	own := &renewing{ca: k.authorities()[0], hosts: hosts}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, ServerName: InstanceName, SessionTicketsDisabled: true,
 		RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
@@ -75,7 +75,7 @@ func (k *Keyring) PeerTLS() *tls.Config {
 // The name would not do: a host's own server may trust other CAs. The signature is too slow to
 // check for each call. So an instance's key id is an HMAC of its public key.
 func (k *Keyring) IsInstance(cert *x509.Certificate) bool {
-	return cert != nil && cert.Subject.CommonName == InstanceName && slices.ContainsFunc(k.authorities, func(ca authority) bool {
+	return cert != nil && cert.Subject.CommonName == InstanceName && slices.ContainsFunc(k.authorities(), func(ca authority) bool {
 		return hmac.Equal(cert.SubjectKeyId, ca.tag(cert.RawSubjectPublicKeyInfo))
 	})
 }
@@ -94,13 +94,13 @@ func (k *Keyring) Client(name string, expires time.Time) (ClientFiles, error) {
 	if name == InstanceName {
 		return ClientFiles{}, fmt.Errorf("the name %q is reserved for instances", name)
 	}
-	pair, err := k.authorities[0].issue(name, expires, nil)
+	pair, err := k.authorities()[0].issue(name, expires, nil)
 	if err != nil {
 		return ClientFiles{}, err
 	}
 	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
 	files := ClientFiles{Cert: encode("CERTIFICATE", pair.Certificate[0]), Key: encode("PRIVATE KEY", key)}
-	for _, ca := range k.authorities {
+	for _, ca := range k.authorities() {
 		files.CA = append(files.CA, encode("CERTIFICATE", ca.cert.Raw)...)
 	}
 	return files, err

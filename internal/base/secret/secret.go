@@ -11,7 +11,9 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf16"
@@ -38,18 +40,30 @@ func format(random []byte) string {
 
 // Keyring has the CAs of one or more secrets. It signs with the first, and trusts all.
 // Its methods may be called concurrently.
-type Keyring struct{ authorities []authority }
+type Keyring struct{ current atomic.Pointer[[]authority] }
+
+func (k *Keyring) authorities() []authority { return *k.current.Load() }
+
+// Replace gives k the secrets of another keyring. TLS configurations that were made before must be made again.
+func (k *Keyring) Replace(other *Keyring) { k.current.Store(other.current.Load()) }
+
+// Includes reports whether k has that secret.
+func (k *Keyring) Includes(secret string) bool {
+	digest := sha256.Sum256([]byte(secret))
+	return slices.ContainsFunc(k.authorities(), func(ca authority) bool { return ca.digest == digest })
+}
 
 type authority struct {
 	cert   *x509.Certificate
 	key    *ecdsa.PrivateKey
-	tagKey []byte // see IsInstance
+	tagKey []byte            // see IsInstance
+	digest [sha256.Size]byte // of the secret
 }
 
 // Parse reads secrets that are separated by commas or white space. It ignores byte order marks,
 // quotes, and comments from # to the end of a line.
 func Parse(text string) (*Keyring, error) {
-	k := &Keyring{}
+	var authorities []authority
 	for i, one := range split(text) {
 		raw, err := hex.DecodeString(strings.TrimPrefix(one, Prefix))
 		if err != nil || len(raw) < randomBytes || format(raw[:randomBytes]) != one {
@@ -59,18 +73,20 @@ func Parse(text string) (*Keyring, error) {
 		if err != nil {
 			return nil, fmt.Errorf("derive a CA from secret number %d: %w", i+1, err)
 		}
-		k.authorities = append(k.authorities, ca)
+		authorities = append(authorities, ca)
 	}
-	if len(k.authorities) == 0 {
+	if len(authorities) == 0 {
 		return nil, errors.New("the secret is empty: generate one with `raftlock secret`")
 	}
+	k := new(Keyring)
+	k.current.Store(&authorities)
 	return k, nil
 }
 
 // MACs authenticates the arbiter's record with each secret. So instances at all steps of a rotation
 // can check it. It is part of that record's format.
 func (k *Keyring) MACs(record []byte) (macs [][]byte) {
-	for _, ca := range k.authorities {
+	for _, ca := range k.authorities() {
 		macs = append(macs, ca.tag(append([]byte("raftlock arbiter 1\x00"), record...)))
 	}
 	return macs
@@ -119,5 +135,5 @@ func derive(random []byte) (authority, error) {
 		return authority{}, err
 	}
 	cert, err := x509.ParseCertificate(der)
-	return authority{cert, key, keys[32:64]}, err
+	return authority{cert, key, keys[32:64], sha256.Sum256([]byte(format(random)))}, err
 }

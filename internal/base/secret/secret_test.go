@@ -26,13 +26,13 @@ func TestOnlyGeneratedSecretsAreAccepted(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
-	if k := parse(t, good+",\r\n"+New()+"\n"); len(k.authorities) != 2 {
-		t.Errorf("%d CAs, want 2", len(k.authorities))
+	if k := parse(t, good+",\r\n"+New()+"\n"); len(k.authorities()) != 2 {
+		t.Errorf("%d CAs, want 2", len(k.authorities()))
 	}
 }
 
 func TestDerivationIsStable(t *testing.T) {
-	ca := parse(t, format(make([]byte, randomBytes))).authorities[0]
+	ca := parse(t, format(make([]byte, randomBytes))).authorities()[0]
 	key, _ := ca.key.Bytes()
 	if got := fmt.Sprintf("%x %x %s", key[:8], ca.tagKey[:8], ca.cert.Subject.CommonName); got != "277661cd52beb29c f20445819a01291f raftlock CA 245341f68789e763" {
 		t.Errorf("got %s: instances of older builds would be refused", got)
@@ -52,9 +52,9 @@ func TestReleasedSecretIsReadAndWritten(t *testing.T) {
 
 func TestSecretIsReadAsEditorsSaveIt(t *testing.T) {
 	good, retired := New(), New()
-	want := parse(t, good).authorities[0].key
+	want := parse(t, good).authorities()[0].key
 	for _, form := range []string{"\uFEFF%s\r\n", `"%s"`, "'%s'\n", "\uFEFF# billing, don't share\n%s", "%s # since May", "# " + retired + "\n%s"} {
-		if k := parse(t, fmt.Sprintf(form, good)); len(k.authorities) != 1 || !k.authorities[0].key.Equal(want) {
+		if k := parse(t, fmt.Sprintf(form, good)); len(k.authorities()) != 1 || !k.authorities()[0].key.Equal(want) {
 			t.Errorf("%q gives other keys", form)
 		}
 	}
@@ -69,7 +69,7 @@ func TestSecretIsReadAsWindowsPowerShellSavesIt(t *testing.T) {
 	for _, r := range "\uFEFF# \u4E0A is no line end\r\n" + good + "\r\n" {
 		file = binary.LittleEndian.AppendUint16(file, uint16(r))
 	}
-	if !parse(t, string(file)).authorities[0].key.Equal(parse(t, good).authorities[0].key) {
+	if !parse(t, string(file)).authorities()[0].key.Equal(parse(t, good).authorities()[0].key) {
 		t.Error("UTF-16 gives another key")
 	}
 	if _, err := Parse(string(file[:len(file)-5])); err == nil {

@@ -45,6 +45,9 @@ type Record struct {
 	// Off: a member does not use this record, and may lead without a mandate.
 	Off bool `json:"off,omitempty"`
 
+	// Secret is the cluster's secret, if an instance has generated that. It is stored beside the record, for people to query.
+	Secret string `json:"-"`
+
 	Began Takeover      `json:"began,omitzero"`
 	Work  workcopy.Copy `json:"work,omitzero"`
 }

@@ -24,6 +24,7 @@ type envelope struct {
 	Format int             `json:"raftlock_arbiter"`
 	Record json.RawMessage `json:"record"`
 	MACs   [][]byte        `json:"macs"`
+	Secret string          `json:"secret,omitempty"`
 }
 
 // Seal returns the bytes that the arbiter stores.
@@ -32,7 +33,7 @@ func (r *Record) Seal(sign Signer) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := envelope{Format: firstFormat, Record: text, MACs: sign.macs(text)}
+	e := envelope{Format: firstFormat, Record: text, MACs: sign.macs(text), Secret: r.Secret}
 	if r.Work.Packed != nil {
 		e.Format = RecordFormat
 	}
@@ -43,19 +44,9 @@ var errDamaged = errors.New("the record is unreadable: if no other program uses 
 
 // OpenRecord reads what Seal has written. It returns nil if there is no record, and a *Foreign if the MAC is wrong.
 func OpenRecord(data []byte, sign Signer) (*Record, error) {
-	if len(data) == 0 {
-		return nil, nil
-	}
-	var e envelope
-	if json.Unmarshal(data, &e) != nil || e.Format < firstFormat {
-		return nil, errDamaged
-	}
-	if e.Format > RecordFormat {
-		return nil, fmt.Errorf("the record has format %d, and this build reads up to %d: upgrade this instance", e.Format, RecordFormat)
-	}
-	r := new(Record)
-	if json.Unmarshal(e.Record, r) != nil || r.Cluster == 0 || r.Current.Grace <= 0 {
-		return nil, errDamaged
+	r, e, err := decode(data)
+	if r == nil {
+		return nil, err
 	}
 	isListed := func(own []byte) bool {
 		return slices.ContainsFunc(e.MACs, func(mac []byte) bool { return hmac.Equal(mac, own) })
@@ -67,4 +58,27 @@ func OpenRecord(data []byte, sign Signer) (*Record, error) {
 		return nil, errDamaged
 	}
 	return nil, &Foreign{r, "the record was written with another secret, or was edited (if you have replaced the secret, list the old one after the new one)"}
+}
+
+// Peek is OpenRecord without the check of the MAC. It returns nil for anything but a record.
+func Peek(data []byte) *Record {
+	r, _, _ := decode(data)
+	return r
+}
+
+func decode(data []byte) (_ *Record, e envelope, _ error) {
+	if len(data) == 0 {
+		return nil, e, nil
+	}
+	if json.Unmarshal(data, &e) != nil || e.Format < firstFormat {
+		return nil, e, errDamaged
+	}
+	if e.Format > RecordFormat {
+		return nil, e, fmt.Errorf("the record has format %d, and this build reads up to %d: upgrade this instance", e.Format, RecordFormat)
+	}
+	r := &Record{Secret: e.Secret}
+	if json.Unmarshal(e.Record, r) != nil || r.Cluster == 0 || r.Current.Grace <= 0 {
+		return nil, e, errDamaged
+	}
+	return r, e, nil
 }

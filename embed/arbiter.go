@@ -1,0 +1,156 @@
+package embed
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/adapter/instance"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/secret"
+)
+
+// With an arbiter, Join, Secret and DataDir are optional. This file has what takes their places.
+
+const (
+	// defaultPeerPort is tried first, because firewalls and the command need a known one.
+	defaultPeerPort = "7101"
+	// adoptLimit is how long Open waits for the record, to see whether a dead process's directory still belongs to it.
+	adoptLimit = 2 * time.Second
+)
+
+// sqlStore is what the stores of package arbiter for SQL databases say about themselves.
+type sqlStore interface {
+	// KeepsSecrets reports whether a generated secret may be stored with the record.
+	KeepsSecrets() bool
+	// IsLocal reports whether all instances are on this machine.
+	IsLocal() bool
+	// Location is the same after a restart, and differs for another database or row. It is "" if that is not known.
+	Location() string
+}
+
+// findsPeersByRecord reports whether the arbiter's record takes the place of Join.
+func (c *Config) findsPeersByRecord() bool {
+	return c.Arbiter != nil && len(c.Join) == 0 && len(c.InitialCluster) == 0 && !c.Standalone
+}
+
+// needsGeneratedSecret reports whether the cluster's secret is the one that is stored with the record.
+func (c *Config) needsGeneratedSecret() bool {
+	store, ok := c.Arbiter.(sqlStore)
+	hasOwnTLS := c.Secret != "" || c.hasPeerTLS() || c.hasClientTLS()
+	return c.findsPeersByRecord() && !hasOwnTLS && ok && store.KeepsSecrets()
+}
+
+// validateWithoutAddresses checks what replaces Join's list of the hosts that may be instances.
+func (c *Config) validateWithoutAddresses(fault func(field, format string, args ...any)) {
+	namesOneHost := c.PeerTLS != nil && c.PeerTLS.ServerName != ""
+	switch {
+	case c.keys != nil:
+	case !c.hasPeerTLS():
+		fault("Secret", "is required without Join, unless the arbiter is a SQL database and no certificate is set: create one with `raftlock secret`")
+	case !namesOneHost && c.PeerCheck != PeerCheckOff:
+		fault("Join", "is required with your own certificates, unless PeerTLS.ServerName is a name that only the instances' certificates have")
+	}
+}
+
+// listenWithoutJoin listens at the default port, or at a free one. With a local database, only this machine can connect.
+func listenWithoutJoin(cfg *Config) (net.Listener, error) {
+	host := ""
+	if store, ok := cfg.Arbiter.(sqlStore); ok && store.IsLocal() {
+		host = "127.0.0.1"
+	}
+	if l, err := net.Listen("tcp", net.JoinHostPort(host, defaultPeerPort)); err == nil {
+		return l, nil
+	}
+	return net.Listen("tcp", net.JoinHostPort(host, "0"))
+}
+
+// openScratch sets DataDir to a directory that goes away with the member.
+func (a *assembly) openScratch() error {
+	cfg, location := a.cfg, ""
+	if store, ok := cfg.Arbiter.(sqlStore); ok {
+		location = store.Location()
+	}
+	record := sync.OnceValues(func() ([]byte, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), adoptLimit)
+		defer cancel()
+		data, _, err := cfg.Arbiter.Load(ctx)
+		return data, err
+	})
+	adopts := func(state []byte) bool {
+		if location == "" { // it may be of a copy of this database, whose record looks the same
+			return false
+		}
+		data, err := record()
+		return err != nil || instance.BelongsTo(state, data) // the database may have been made anew
+	}
+	// The host's name keeps machines apart that share a home directory.
+	name := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", hostName(), location, cfg.ClusterName, cfg.Name))
+	scratch, err := walstore.OpenScratch(walstore.ScratchPlaces(), hex.EncodeToString(name[:8]), adopts)
+	if err != nil {
+		return fmt.Errorf("config: DataDir: no default place is writable, so set DataDir (RAFTLOCK_DATA_DIR) to a directory that is, or mount one at %s: %w", os.TempDir(), err)
+	}
+	cfg.DataDir, a.scratch = scratch.Dir(), scratch
+	return nil
+}
+
+// storedSecret is instance.Config.Secret.
+func (a *assembly) storedSecret() instance.StoredSecret {
+	switch cfg := a.cfg; {
+	case cfg.generatedSecret != "":
+		return &generatedSecret{keys: cfg.keys, certs: a.certs, hosts: cfg.currentHosts(), text: cfg.generatedSecret}
+	case cfg.keys != nil:
+		return givenSecret{cfg.keys}
+	}
+	return nil
+}
+
+// givenSecret is never stored. But while it lists the generated one, instances without a setting may still need that.
+type givenSecret struct{ keys *secret.Keyring }
+
+func (givenSecret) Adopt(string) {}
+
+func (g givenSecret) ToStore(stored string) string {
+	if g.keys.Includes(stored) {
+		return stored
+	}
+	return ""
+}
+
+// generatedSecret begins as a random one, so the ports are closed to all before the database answers.
+// The instance that creates the record stores its own, and the others adopt that.
+type generatedSecret struct {
+	keys  *secret.Keyring
+	certs *certificates
+	hosts func() []string
+
+	mu   sync.Mutex
+	text string
+}
+
+func (g *generatedSecret) Adopt(stored string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if stored == g.text {
+		return
+	}
+	keys, err := secret.Parse(stored)
+	if err != nil {
+		return // the record then counts as foreign, and the instance says so
+	}
+	g.text = stored
+	g.keys.Replace(keys)
+	g.certs.peer.Replace(g.keys.PeerTLS())
+	g.certs.client.Replace(g.keys.TLSFor(g.hosts))
+}
+
+func (g *generatedSecret) ToStore(string) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.text
+}

@@ -1,0 +1,205 @@
+package embed
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/walstore"
+	"github.com/raftlock/raftlock/internal/base/secret"
+)
+
+// database is a store that says of itself what a SQLite store does.
+type database struct {
+	*arbitertest.Memory
+	location string
+}
+
+func newDatabase(t *testing.T) database { return database{new(arbitertest.Memory), t.TempDir()} }
+
+func (database) KeepsSecrets() bool { return true }
+func (database) IsLocal() bool      { return true }
+func (d database) Location() string { return d.location }
+
+func (d database) storedSecret(t *testing.T) string {
+	data, _, err := d.Load(t.Context())
+	var stored struct{ Secret string }
+	if err = errors.Join(err, json.Unmarshal(data, &stored)); err != nil {
+		t.Fatal(err)
+	}
+	return stored.Secret
+}
+
+// useCache makes a new directory the user's cache, and returns the place of the default data directories.
+func useCache(t *testing.T) string {
+	home := t.TempDir()
+	for _, variable := range []string{"HOME", "XDG_CACHE_HOME", "LocalAppData"} {
+		t.Setenv(variable, home)
+	}
+	return walstore.ScratchPlaces()[0]
+}
+
+// onlyArbiter has a short grace period, for a quick bootstrap.
+func onlyArbiter(d database) Config {
+	return Config{Arbiter: d, ArbiterGrace: 10 * time.Second, LeaveTimeout: 2 * time.Second}
+}
+
+func startAll(t *testing.T, configs ...Config) (all []*Member) {
+	t.Helper()
+	for _, cfg := range configs {
+		m, err := Open(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = m.Close() })
+		all = append(all, m)
+	}
+	for _, m := range all {
+		select {
+		case <-m.Ready():
+		case <-time.After(2 * time.Minute):
+			t.Fatal(m.core.notReady(context.DeadlineExceeded))
+		}
+	}
+	return all
+}
+
+func TestArbiterAloneMakesOneClusterWithTLS(t *testing.T) {
+	place, db := useCache(t), newDatabase(t)
+	all := startAll(t, onlyArbiter(db), onlyArbiter(db), onlyArbiter(db))
+	for n, m := range all {
+		_, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "one", ClientID: m.Name(), TTL: time.Hour})
+		if n == 0 && err != nil || n > 0 && !errors.Is(err, client.ErrLockHeld) || !isLoopback(m.PeerAddr()) {
+			t.Errorf("instance %d at %s: %v", n, m.PeerAddr(), err)
+		}
+	}
+
+	for text, admitted := range map[string]bool{db.storedSecret(t): true, secret.New(): false, "": false} {
+		for _, m := range all {
+			limit := 300 * time.Millisecond
+			if admitted {
+				limit = time.Minute
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			cfg := client.Config{Endpoints: []string{m.ClientAddr()}}
+			if keys, err := secret.Parse(text); err == nil {
+				cfg.TLS = keys.TLS()
+			}
+			remote, err := client.Dial(cfg)
+			if err == nil {
+				_, err = remote.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "one"})
+				_ = remote.Close()
+			}
+			if cancel(); (err == nil) != admitted {
+				t.Errorf("a client that is admitted (%v) has %v", admitted, err)
+			}
+		}
+	}
+
+	for left := len(all); left >= 0; left-- {
+		if dirs, err := os.ReadDir(place); err != nil || len(dirs) != left {
+			t.Fatalf("%d instances have the directories %v: %v", left, dirs, err)
+		}
+		if left > 0 {
+			_ = all[left-1].Close() // it may take too long on a busy machine
+			<-all[left-1].closed
+		}
+	}
+}
+
+func TestRolloutMovesToASecretOfOnesOwn(t *testing.T) {
+	useCache(t)
+	db, own := newDatabase(t), secret.New()
+	running := startAll(t, onlyArbiter(db))[0]
+	generated := db.storedSecret(t)
+	lock, err := running.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "kept", ClientID: "holder", TTL: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct{ given, stored string }{{generated + "," + own, generated}, {own + "," + generated, generated}, {own, ""}} {
+		cfg := onlyArbiter(db)
+		cfg.Secret, cfg.LeaveTimeout = step.given, 4*time.Second
+		next := startAll(t, cfg)[0]
+		_ = running.Close()
+		running = next
+		if _, err := next.Client().Renew(t.Context(), &client.RenewRequest{LockID: "kept", ClientID: "holder", Version: lock.Lock.Version, NewTTL: time.Hour}); err != nil {
+			t.Fatal(err)
+		}
+		if db.storedSecret(t) != step.stored {
+			t.Errorf("with %d secrets, the wrong one is stored", strings.Count(step.given, secret.Prefix))
+		}
+	}
+	if _, err := running.Client().Release(t.Context(), &client.ReleaseRequest{LockID: "kept", ClientID: "holder", Version: lock.Lock.Version}); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestRestartAdoptsOnlyItsPredecessorsDirectory(t *testing.T) {
+	useCache(t)
+	db := newDatabase(t)
+	first := startAll(t, onlyArbiter(db))[0]
+	// kill leaves a copy of the directory, as it is between two writes.
+	kill := func() {
+		dir := filepath.Dir(first.scratch.Dir())
+		for _, name := range []string{"owner", filepath.Join("data", "instance", "state.json")} {
+			to := filepath.Join(dir+"-killed", name)
+			text, _ := os.ReadFile(filepath.Join(dir, name)) // Windows reads no locked file
+			if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o700), os.WriteFile(to, text, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	adopted := func(d database) bool {
+		cfg := onlyArbiter(d)
+		a := &assembly{Member: new(Member), cfg: &cfg}
+		if err := a.openScratch(); err != nil {
+			t.Fatal(err)
+		}
+		defer a.scratch.Close()
+		if cfg.DataDir == first.scratch.Dir() {
+			t.Fatal("it has taken the directory of a living process")
+		}
+		return walstore.HasInstance(cfg.DataDir)
+	}
+	for name, c := range map[string]struct {
+		database
+		want bool
+	}{
+		"the same database": {db, true}, "a copy": {database{db.Memory, "elsewhere"}, false},
+		"a new one in its place": {database{new(arbitertest.Memory), db.location}, false},
+	} {
+		if kill(); adopted(c.database) != c.want {
+			t.Errorf("%s: adopted is not %v", name, c.want)
+		}
+	}
+}
+
+func TestArbiterAloneNamesWhatIsMissing(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	db := newDatabase(t)
+	for _, variable := range []string{"HOME", "XDG_CACHE_HOME", "LocalAppData", "TMPDIR", "TMP"} {
+		t.Setenv(variable, file)
+	}
+	for want, cfg := range map[string]Config{
+		"RAFTLOCK_DATA_DIR":                      {Arbiter: db},
+		"Secret: is required without Join":       {Arbiter: new(arbitertest.Memory)},
+		"replaces InitialCluster and Standalone": {Arbiter: db, Standalone: true, Name: "one"},
+		"Join: is required with your own":        {Arbiter: db, PeerTLS: &tls.Config{Certificates: make([]tls.Certificate, 1)}},
+	} {
+		if _, err := Open(cfg); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%v lacks %q", err, want)
+		}
+	}
+}

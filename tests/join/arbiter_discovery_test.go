@@ -1,0 +1,85 @@
+package join
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// withoutJoin is arbitrated for instances that know nothing but the arbiter.
+func withoutJoin(t *testing.T, instances int, test func(*testing.T, *site)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true})
+		for _, i := range start(s.Deployment, instances) {
+			s.grantsWithin(15*time.Second, i.Client())
+		}
+		s.remote = s.Dial()
+		s.Settle()
+		time.Sleep(time.Second)
+		test(t, s)
+	})
+}
+
+func TestInstancesFindEachOtherThroughTheRecord(t *testing.T) {
+	for _, n := range []int{1, 3, testsize.Raced(2, 10)} {
+		withoutJoin(t, n, func(t *testing.T, s *site) {
+			held, stop := s.hold(s.remote, "kept", usualTTL), openLoop(t, s.remote)
+			for _, old := range s.Instances() {
+				s.Replace(old)
+			}
+			if finished, begun := stop(); finished != begun || held.Err() != nil {
+				t.Errorf("%d of %d pieces of work have finished, and the holder has %v", finished, begun, held.Err())
+			}
+			s.beganBy(mandate.Bootstrap)
+		})
+	}
+}
+
+// With Kubernetes' defaults, new pods start when the old ones get their signal.
+func TestVotersHandOverWithinFiveSecondsWithoutJoin(t *testing.T) {
+	withoutJoin(t, 3, func(t *testing.T, s *site) {
+		wait, begun := s.BeginStop(s.Instances()...), time.Now()
+		start(s.Deployment, 3)
+		if wait(); time.Since(begun) > 4*time.Second {
+			t.Errorf("they took %v", time.Since(begun))
+		}
+		s.beganBy(mandate.Bootstrap)
+	})
+}
+
+func TestSurvivorTakesOverBeforeNewcomersThatCannotAskIt(t *testing.T) {
+	mostlyIdle(t)
+	for survivor := range 2 {
+		withoutJoin(t, 3, func(t *testing.T, s *site) {
+			voters := s.Settle()
+			s.Kill(voters[1-survivor], voters[2])
+			s.grantsWithin(healTime, start(s.Deployment, 2)[0].Client())
+			if began := s.record().Began; began.Instance != voters[survivor].Name() {
+				t.Errorf("%+v", began)
+			}
+		})
+	}
+}
+
+func TestOnlyInstanceStopsAndStartsAtOnceWithoutJoin(t *testing.T) {
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		begun := time.Now()
+		if s.Stop(s.Instances()...); time.Since(begun) > 500*time.Millisecond {
+			t.Errorf("it took %v to stop", time.Since(begun))
+		}
+		s.grantsWithin(2*time.Second, s.Start("").Client())
+	})
+}
+
+func TestInstanceThatCannotReachTheClusterNamesTheAddress(t *testing.T) {
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		hidden := startHidden(s.Deployment, 1)[0]
+		time.Sleep(15 * time.Second)
+		s.says(s.health(hidden), "cannot reach it at i0001.invalid:7101")
+		s.says(s.health(hidden), "set AdvertisePeer")
+	})
+}

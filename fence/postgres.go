@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 const (
@@ -105,10 +106,17 @@ func (s script) run(ctx context.Context, r runner) (succeeded bool, _ error) {
 	return err == nil && rows == s.rows, err
 }
 
-// literal is the expression for a name in a script. Hexadecimal digits need no quoting, whatever the
-// connection's settings. The server decodes the bytes as it does those of a parameter.
+// literal is the expression for a name in a script. It has only hexadecimal digits of the name, which need
+// no quoting, whatever the connection's settings. The server decodes the bytes as it does those of a parameter.
 func literal(name string) string {
-	return `convert_from(decode('` + hex.EncodeToString([]byte(name)) + `', 'hex'), pg_client_encoding())`
+	if strings.ContainsFunc(name, func(r rune) bool { return r >= utf8.RuneSelf }) {
+		return `convert_from(decode('` + hex.EncodeToString([]byte(name)) + `', 'hex'), pg_client_encoding())`
+	}
+	text := []byte(`E'`) // ASCII is the same in each encoding, and a constant is faster to plan
+	for _, b := range []byte(name) {
+		text = hex.AppendEncode(append(text, `\x`...), []byte{b})
+	}
+	return string(text) + `'`
 }
 
 // raiseScript takes the locks of the names, and stores a higher token for each. It does not succeed if it

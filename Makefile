@@ -242,6 +242,10 @@ diskless: ## measure with an arbiter and data in memory, beside Redis without pe
 	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 7 \
 		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile $(ARGS)
 
+.PHONY: requests
+requests: ## measure whole requests on PostgreSQL, beside advisory locks and a table of leases (Linux, 7 minutes; ARGS=flags)
+	$(GO) -C bench run ./requests $(ARGS)
+
 .PHONY: busy-host
 busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis and 30c7e726 (40 minutes; ARGS=flags)
 	$(GO) -C bench run ./busyhost -against 30c7e726 -parallel 4 $(ARGS)

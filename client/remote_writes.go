@@ -113,16 +113,17 @@ const maxReason = 2048
 
 func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
 	req, missing := input.Present(req)
-	answer := new(grpcclient.LockResult)
-	c.releases.Expect(answer, nil)
-	defer c.releases.Done(answer)
+	answer, result := new(grpcclient.LockResult), new(ReleaseResult)
+	c.releases.Expect(result, nil)
+	defer c.releases.Done(result)
 	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
 	f := c.callLock(ctx, "Release", cmp.Or(missing, checkRelease(req)), &grpcclient.LockRequest{
 		Request: callstream.Request{Kind: callstream.Release, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version},
 		Force:   req.Force, Reason: input.Printable(req.Reason, maxReason),
 	}, answer)
 	detail, err := refusalOf("Release", f)
-	return &ReleaseResult{Released: err == nil, WaiterPromoted: err == nil && answer.Promoted, Error: detail}, err
+	*result = ReleaseResult{Released: err == nil, WaiterPromoted: err == nil && answer.Promoted, Error: detail}
+	return result, err
 }
 
 func (c *remote) waitFor(call context.Context, lock string) callctx.Waiter {

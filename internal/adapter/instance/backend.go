@@ -90,14 +90,21 @@ func (s nodeBackend) forwards() bool {
 
 func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	result, err := atNode(s, "Renew", func(b backend.Backend) (*client.RenewResult, error) { return b.Renew(ctx, req) })
-	if err != nil || s.in.cfg.Arbiter != nil || strings.HasSuffix(req.LockID, input.DoneSuffix) { // no work runs under a job's record
-		return result, err
+	if err == nil {
+		s.in.warnOfLongTTL(req.LockID, req.NewTTL)
 	}
-	if ttl, pause := cmp.Or(req.NewTTL, s.DefaultTTL()), cmp.Or(s.in.cfg.InitPause, s.in.currentState().Pause); pause > 0 && ttl > pause {
-		s.in.longTTLs.Warn(s.in.log, time.Now(), "lock TTL exceeds the recovery pause; raise InitPause, and use a longer --pause for the next init or recovery",
-			"lock", req.LockID, "ttl", ttl, "pause", pause)
+	return result, err
+}
+
+// warnOfLongTTL is told of each renewal.
+func (in *Instance) warnOfLongTTL(lock string, ttl time.Duration) {
+	if in.cfg.Arbiter != nil || strings.HasSuffix(lock, input.DoneSuffix) { // no work runs under a job's record
+		return
 	}
-	return result, nil
+	if ttl, pause := cmp.Or(ttl, in.cfg.Node.Limits.DefaultTTL), cmp.Or(in.cfg.InitPause, in.currentState().Pause); pause > 0 && ttl > pause {
+		in.longTTLs.Warn(in.log, time.Now(), "lock TTL exceeds the recovery pause; raise InitPause, and use a longer --pause for the next init or recovery",
+			"lock", lock, "ttl", ttl, "pause", pause)
+	}
 }
 
 func (s nodeBackend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {

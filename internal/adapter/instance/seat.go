@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/localclient"
 )
 
@@ -19,7 +18,7 @@ import (
 type seat struct {
 	*nodeTransport
 	node    *raftlock.Node
-	locks   backend.Backend
+	locks   *localclient.Backend
 	resumed bool // it was on the disk at the start
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/tunnel"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -16,7 +17,7 @@ func (in *Instance) openTunnels() (*tunnel.Tunnels, error) {
 			Shared: in.cfg.Shared, Backend: nodeBackend{in: in}, Cluster: in.ClusterID, Leader: in.tunnelLeader,
 			Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
 		},
-		Address: in.address, Dial: in.dialTunnel, IsLeader: in.isLeader,
+		Address: in.address, Dial: in.dialTunnel, IsLeader: in.isLeader, Direct: in.callNode,
 		DialOptions: in.cfg.DialOptions, Stream: in.cfg.Stream,
 		RequestTimeout: in.cfg.Node.RequestTimeout, DefaultTTL: in.cfg.Node.Limits.DefaultTTL,
 	})
@@ -38,6 +39,19 @@ func (in *Instance) tunnelLeader() (name, addr string) {
 func (in *Instance) isLeader() bool {
 	node := in.Node()
 	return node != nil && node.IsLeader()
+}
+
+// callNode makes a direct attempt of the host's client.
+func (in *Instance) callNode(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+	seat := in.currentSeat()
+	if !seat.serves() {
+		return callstream.Reply{}, in.NoMember("") // a reply does not name the operation
+	}
+	reply, err := seat.locks.Direct(ctx, req)
+	if err == nil && req.Kind == callstream.Renew {
+		in.warnOfLongTTL(req.LockID, req.TTL)
+	}
+	return reply, err
 }
 
 func (in *Instance) dialTunnel(ctx context.Context, addr string) (raftlock.PeerStream, error) {

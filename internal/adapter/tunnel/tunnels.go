@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -22,6 +23,8 @@ type Config struct {
 	// Dial opens a stream whose other end calls Carry.
 	Dial     func(ctx context.Context, addr string) (raftlock.PeerStream, error)
 	IsLeader func() bool
+	// Direct is localclient.Backend.Direct of the instance's node.
+	Direct func(context.Context, *callstream.Request) (callstream.Reply, error)
 
 	// These are for the host's client.
 	DialOptions                []grpc.DialOption
@@ -66,13 +69,22 @@ func (t *Tunnels) Serve() { _ = t.server.Serve(listener{t}) } // only Close ends
 func (t *Tunnels) Client() client.Client { return t.locks }
 
 // Follow points the host's client at some peer addresses. While this instance leads, the client
-// calls the service at own without gRPC. One goroutine calls Follow.
+// calls its node without gRPC. One goroutine calls Follow.
 func (t *Tunnels) Follow(own string, addrs []string) {
 	if own != t.directAt {
 		t.directAt = own
-		t.steering.SetLocal(grpcclient.Local{Address: own, DefaultTTL: t.cfg.DefaultTTL, Call: t.service.Direct(), IsLeader: t.cfg.IsLeader})
+		t.steering.SetLocal(grpcclient.Local{Address: own, DefaultTTL: t.cfg.DefaultTTL, Call: t.callDirect, IsLeader: t.cfg.IsLeader})
 	}
 	t.steering.SetEndpoints(addrs)
+}
+
+// callDirect passes no gate, is not counted or slowed down, and goes on after Drain, like a call of a local client.
+func (t *Tunnels) callDirect(ctx context.Context, req *callstream.Request) callstream.Reply {
+	reply, err := t.cfg.Direct(ctx, req)
+	if err != nil {
+		t.service.FailItem(ctx, &reply, err)
+	}
+	return reply
 }
 
 func (t *Tunnels) dial(ctx context.Context, addr string) (net.Conn, error) {

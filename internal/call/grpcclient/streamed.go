@@ -118,6 +118,9 @@ func (x *exchange) takeReply(r *callstream.Reply, broken error) (*failure.Failur
 	case r.Kind == callstream.Failed:
 		st, err := status.New(codes.Unknown, r.Error.GetMessage()).WithDetails(r.Error)
 		return nil, cmp.Or(err, st.Err())
+	case r.Refusal != nil:
+		x.result.Advice = r.Advice
+		return r.Refusal, nil
 	case x.lock.Kind == callstream.Withdraw:
 		return failureOfAnswer(r.Error, r.Kind == callstream.Withdrawn), nil
 	case x.lock.Kind == callstream.Release:

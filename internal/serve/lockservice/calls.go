@@ -53,7 +53,7 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 			answer.Waited = durationpb.New(s.clock.Now().Sub(begun)) // before what remains is read
 		}
 		answer.Lock = s.lock(result.Lock)
-		answer.BackoffAdvice = advice(result.BackoffAdvice)
+		answer.BackoffAdvice = backend.Advice(result.BackoffAdvice)
 		answer.QueuePosition = result.QueuePosition
 		answer.EstimatedWaitDuration = durationpb.New(result.EstimatedWaitDuration)
 		return err
@@ -226,7 +226,7 @@ func (s *Service) CancelWait(ctx context.Context, req *pb.CancelWaitRequest) (*p
 // GetBackoffAdvice says how to pace attempts.
 func (s *Service) GetBackoffAdvice(ctx context.Context, req *pb.BackoffAdviceRequest) (*pb.BackoffAdviceResponse, error) {
 	result, err := carried(ctx, s, s.locks.GetBackoffAdvice, &client.BackoffAdviceRequest{LockID: req.GetLockId()})
-	return &pb.BackoffAdviceResponse{Advice: advice(result)}, err
+	return &pb.BackoffAdviceResponse{Advice: backend.Advice(result)}, err
 }
 
 // GetStatus describes the member.

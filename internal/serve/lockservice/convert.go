@@ -139,16 +139,6 @@ func (s *Service) lockInfo(l *client.LockInfo) *pb.LockInfo {
 	return info
 }
 
-func advice(a *client.BackoffAdvice) *pb.BackoffAdvice {
-	if a == nil {
-		return nil
-	}
-	return &pb.BackoffAdvice{
-		InitialBackoff: durationpb.New(a.InitialBackoff), MaxBackoff: durationpb.New(a.MaxBackoff),
-		Multiplier: a.Multiplier, JitterFactor: a.JitterFactor,
-	}
-}
-
 func clusterStatus(c *client.ClusterStatus) *pb.GetStatusResponse {
 	return &pb.GetStatusResponse{
 		RaftStatus: raftStatus(c.RaftStatus), LockStats: lockStats(c.LockStats), Health: health(c.Health),

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -157,16 +158,16 @@ func (c *streamCalls) call(ctx context.Context, method *streamMethod, req *calls
 		return callstream.Reply{Kind: callstream.Declined}
 	}
 	defer s.calls.End()
-	reply, err = s.runItem(admitted, &s.locks, req)
+	reply, err = s.runItem(admitted, req)
 	c.changed.Store(guard.Changed(admitted))
 	if err != nil {
-		s.failItem(ctx, &reply, err)
+		s.FailItem(ctx, &reply, err)
 	}
 	return reply
 }
 
-// failItem puts the error of a call into its reply.
-func (s *Service) failItem(ctx context.Context, reply *callstream.Reply, err error) {
+// FailItem puts the error of a call into its reply.
+func (s *Service) FailItem(ctx context.Context, reply *callstream.Reply, err error) {
 	reply.Kind, reply.Error = callstream.Failed, s.detailOf(err)
 	var ended error
 	if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
@@ -205,77 +206,49 @@ func (s *Service) delay(ctx context.Context, within time.Duration, begun time.Ti
 	}
 }
 
-// lockCalls is the part of guard.Client that a stream uses.
-type lockCalls interface {
-	Acquire(ctx context.Context, asker uint64, req *client.AcquireRequest) (*client.AcquireResult, error)
-	Release(context.Context, *client.ReleaseRequest) (*client.ReleaseResult, error)
-	Renew(context.Context, *client.RenewRequest) (*client.RenewResult, error)
-	CancelWait(ctx context.Context, asker uint64, req *client.CancelWaitRequest) (*client.CancelWaitResult, error)
-}
-
 // runItem makes the call that an item of a stream asks for.
-func (s *Service) runItem(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
+func (s *Service) runItem(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
 	switch req.Kind {
 	case callstream.Acquire:
-		return s.streamAcquire(ctx, locks, req)
+		return s.streamAcquire(ctx, req)
 	case callstream.Release:
-		return s.streamRelease(ctx, locks, req)
+		return s.streamRelease(ctx, req)
 	case callstream.Withdraw:
-		_, err := locks.CancelWait(ctx, req.Asker, &client.CancelWaitRequest{LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID})
+		_, err := s.locks.CancelWait(ctx, req.Asker, &client.CancelWaitRequest{LockID: req.LockID, ClientID: req.ClientID, RequestID: req.RequestID})
 		return callstream.Reply{Kind: callstream.Withdrawn}, err
 	}
-	return s.streamRenew(ctx, locks, req)
+	return s.streamRenew(ctx, req)
 }
 
-func (s *Service) streamAcquire(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
-	ask := &client.AcquireRequest{
-		LockID: req.LockID, ClientID: req.ClientID, TTL: req.TTL, Wait: req.Wait,
-		Priority: req.Priority, Metadata: req.Metadata, RequestID: req.RequestID, Attempt: req.Attempt,
-		Weight: req.Weight, Limit: req.Limit,
-	}
+func (s *Service) streamAcquire(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+	ask := backend.AcquireOf(req)
 	var begun time.Time
 	if ask.Wait {
-		ask.WaitTimeout, begun = req.WaitTimeout, s.clock.Now()
+		begun = s.clock.Now()
 	}
-	result, err := locks.Acquire(ctx, req.Asker, ask)
+	result, err := s.locks.Acquire(ctx, req.Asker, &ask)
 	switch {
 	case err == nil:
-		return s.granted(result.Lock, begun), nil
+		return backend.Granted(result.Lock, begun, s.clock.Now()), nil
 	case result == nil:
 		return callstream.Reply{}, err
 	}
-	return callstream.Reply{Advice: advice(result.BackoffAdvice)}, err
+	return callstream.Reply{Advice: backend.Advice(result.BackoffAdvice)}, err
 }
 
-func (s *Service) streamRelease(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
-	result, err := locks.Release(ctx, &client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})
+func (s *Service) streamRelease(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
+	result, err := s.locks.Release(ctx, &client.ReleaseRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version})
 	if err != nil {
 		return callstream.Reply{}, err
 	}
 	return callstream.Reply{Kind: callstream.Released, Promoted: result.WaiterPromoted}, nil
 }
 
-func (s *Service) streamRenew(ctx context.Context, locks lockCalls, req *callstream.Request) (callstream.Reply, error) {
+func (s *Service) streamRenew(ctx context.Context, req *callstream.Request) (callstream.Reply, error) {
 	begun := s.clock.Now()
-	result, err := locks.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, NewTTL: req.TTL})
+	result, err := s.locks.Renew(ctx, &client.RenewRequest{LockID: req.LockID, ClientID: req.ClientID, Version: req.Version, NewTTL: req.TTL})
 	if err != nil {
 		return callstream.Reply{}, err
 	}
-	return s.granted(result.Lock, begun), nil
-}
-
-// granted is the reply with a grant. waitBegun is zero unless the call is a renewal, or may have waited.
-func (s *Service) granted(l *client.Lock, waitBegun time.Time) callstream.Reply {
-	now := s.clock.Now()
-	reply := callstream.Reply{
-		Kind: callstream.Granted, Version: l.Version, Floor: l.Floor, Metadata: l.Metadata,
-		Remaining: max(0, l.ExpiresAt.Sub(now)),
-	}
-	if !waitBegun.IsZero() {
-		reply.Waited = now.Sub(waitBegun)
-	}
-	if !l.AcquiredAt.IsZero() {
-		reply.AcquiredAt = l.AcquiredAt.UnixMicro()
-	}
-	return reply
+	return backend.Granted(result.Lock, begun, s.clock.Now()), nil
 }

@@ -57,21 +57,18 @@ func TestLongPublishedAPIPage(t *testing.T) {
 // but a SQLite file stands for PostgreSQL, and a takeover does not wait as long.
 const billingPods = `
 manifest=$root/examples/service/kubernetes.yaml
-peers=127.0.0.1:7101,127.0.0.2:7101,127.0.0.3:7101
 apis=(127.0.0.1:8080 127.0.0.2:8080 127.0.0.3:8080) admins=(127.0.0.1:8081 127.0.0.2:8081 127.0.0.3:8081)
-export DATABASE_URL=billing.db
+export DATABASE_URL=sqlite:billing.db
 variables() {
   sed -En 's/.*name: ([A-Z_]+), value: "([^"]*)".*/\1=\2/p' "$manifest" |
-    sed "s/billing-peers:7101/$peers/; s/=:8080/=${apis[$1]}/; s/=:8081/=${admins[$1]}/; s,=/data,=pod$1,; s,=/secret,=secret,; s/GRACE=1m/GRACE=15s/"
+    sed "s/=:8080/=${apis[$1]}/; s/=:8081/=${admins[$1]}/; s/GRACE=1m/GRACE=15s/"
 }
 probe() { for admin in ${admins[@]}; do retry curl -fs $admin$(sed -n "/$1/{n;s/.*path: \(.*\),.*/\1/p}" "$manifest"); done; }
-start() { pods=(); for i in 0 1 2; do env $(variables $i) RAFTLOCK_DEFAULT_TTL=5s PAGE_PASSWORD=demo ./service & pods+=($!); done; probe livenessProbe; }
+start() { pods=(); for i in 0 1 2; do env $(variables $i) XDG_CACHE_HOME=$PWD/pod$i RAFTLOCK_DEFAULT_TTL=5s PAGE_PASSWORD=demo ./service & pods+=($!); done; probe livenessProbe; }
 bill() { retry curl -fs -X PUT ${apis[$1]}/bills/ada/$2; }
 kubectl() {
   case "$*" in
-  "create secret generic $(sed -n 's/.*secretName: \(.*\)}}/\1/p' "$manifest") --from-file=secret="*)
-    [ $6 = "--from-literal=$(sed -n 's/.*name: DATABASE_URL.*key: \(.*\)}}}/\1/p' "$manifest")=billing.db" ]
-    mkdir secret; cp ${5##*=} secret/secret;;
+  "create secret generic $(sed -n 's/.*name: DATABASE_URL.*{name: \(.*\), key: \(.*\)}}}/\1 --from-literal=\2/p' "$manifest")=$DATABASE_URL") ;;
   "apply -f examples/service/kubernetes.yaml") start;;
   "delete pods -l app=billing "*) kill -9 ${pods[@]}; wait; rm -r pod[012]; start;;
   "rollout status deploy/billing") probe readinessProbe;;
@@ -83,7 +80,7 @@ kubectl() {
 // requestDuringShutdown holds a customer's lock until a request waits for it, and the service has
 // closed its port. The request still needs the member, and the service must exit with 0.
 const requestDuringShutdown = `
-RAFTLOCK_STANDALONE=true RAFTLOCK_LISTEN_CLIENT=127.0.0.1:7001 PAGE_PASSWORD=demo ./service & service=$!
+DATABASE_URL=sqlite:billing.db PAGE_PASSWORD=demo ./service & service=$!
 shows_job 127.0.0.1:8081
 raftlock lock billing/customers/ada -- sh -c 'touch held; while [ -e held ]; do sleep 0.1; done' & holder=$!
 retry test -e held
@@ -117,11 +114,15 @@ func TestLongFirstStepsPage(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	setup := fmt.Sprintf("ln -s %q service", program) + serviceShows
-	const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 RAFTLOCK_ENDPOINTS=127.0.0.1:7001\n"
+	setup += "unset KUBERNETES_SERVICE_HOST\n"
+	// The command gets a known port and secret.
+	const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 XDG_CACHE_HOME=$PWD/cache\n" +
+		"export RAFTLOCK_LISTEN_PEER=127.0.0.1:7101 RAFTLOCK_ENDPOINTS=127.0.0.1:7101 RAFTLOCK_SECRET=$(raftlock secret)\n"
 	t.Run("laptop", func(t *testing.T) {
 		start := strings.Replace(blocks[0], "go -C examples/service run .", "./service", 1)
-		output := runInWorkspace(t, setup+defaults+pasted(start)+"shows_job 127.0.0.1:8081\n"+blocks[1]+"interrupt")
-		wantInOutput(t, output, "bill 1\nbill 2\n", "writing the report", "billing/report .*Berlin")
+		output := runInWorkspace(t, setup+defaults+pasted(start)+"shows_job 127.0.0.1:8081\n"+blocks[1]+
+			"raftlock job run billing/report --wait; raftlock jobs; interrupt")
+		wantInOutput(t, output, "bill 1\nbill 2\nbill 1\n", "writing the report", "billing/report .*Berlin")
 	})
 	t.Run("shutdown", func(t *testing.T) {
 		wantInOutput(t, runInWorkspace(t, setup+defaults+requestDuringShutdown), "answer: bill 1\n")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -34,7 +35,7 @@ func (s service) handler() http.Handler {
 			http.Error(w, "this customer is busy: try again", http.StatusConflict)
 		case errors.Is(err, client.ErrInvalidArgument):
 			http.Error(w, "invalid customer", http.StatusBadRequest)
-		default: // an overload, or an outage of the locks or the database
+		default: // an overload, or an outage of the locks, the database or the provider
 			slog.Warn("billing failed", "path", r.URL.Path, "error", err)
 			http.Error(w, "unavailable: try again later", http.StatusServiceUnavailable)
 		}
@@ -42,10 +43,22 @@ func (s service) handler() http.Handler {
 	return mux
 }
 
-// bill returns the number of an order's bill. A customer's bills are numbered without gaps.
+// bill charges for an order, and returns the number of its bill. A customer's orders are charged
+// one at a time, and their bills are numbered without gaps. After an error, it is safe to repeat.
 func (s service) bill(ctx context.Context, customer, order string) (number int64, err error) {
 	lock := "billing/customers/" + customer
 	err = client.Do(ctx, s.locks, lock, func(ctx context.Context, token int64) error {
+		err := s.fenced.Tx(ctx, lock, token, func(tx *sql.Tx) (err error) {
+			number, err = findBill(ctx, tx, customer, order)
+			return err
+		})
+		if err != nil || number > 0 { // a paid order has a number
+			return err
+		}
+		idempotencyKey := url.PathEscape(customer) + "/" + url.PathEscape(order)
+		if err := s.payments.charge(ctx, customer, order, idempotencyKey); err != nil {
+			return err
+		}
 		return s.fenced.Tx(ctx, lock, token, func(tx *sql.Tx) (err error) {
 			number, err = storeBill(ctx, tx, customer, order)
 			return err
@@ -54,12 +67,13 @@ func (s service) bill(ctx context.Context, customer, order string) (number int64
 	return number, err
 }
 
-// storeBill is idempotent, because a request that has failed may still have stored its bill.
+// findBill returns the number of an order's bill, or 0 if it has none.
+func findBill(ctx context.Context, tx *sql.Tx, customer, order string) (number int64, err error) {
+	err = tx.QueryRowContext(ctx, "SELECT coalesce(max(number), 0) FROM bills WHERE customer = $1 AND order_id = $2", customer, order).Scan(&number)
+	return number, err
+}
+
 func storeBill(ctx context.Context, tx *sql.Tx, customer, order string) (number int64, err error) {
-	err = tx.QueryRowContext(ctx, "SELECT number FROM bills WHERE customer = $1 AND order_id = $2", customer, order).Scan(&number)
-	if !errors.Is(err, sql.ErrNoRows) {
-		return number, err
-	}
 	if err := tx.QueryRowContext(ctx, "SELECT coalesce(max(number), 0) + 1 FROM bills WHERE customer = $1", customer).Scan(&number); err != nil {
 		return 0, err
 	}

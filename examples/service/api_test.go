@@ -16,7 +16,7 @@ import (
 
 func newService(t *testing.T, locks client.RaftLockClient) (service, *sql.DB) {
 	_, db := createDatabase(t)
-	s := service{locks, fence.NewDB(db, fence.SQLite, fence.SingleCommit())}
+	s := service{locks, fence.NewDB(db, fence.SQLite, fence.SingleCommit()), mockProvider{}}
 	if err := s.migrate(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"os"
 	"strings"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
@@ -15,17 +17,21 @@ import (
 // sqliteOptions let writers wait for each other.
 const sqliteOptions = "?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
 
-// openDatabase opens PostgreSQL for a URL such as postgres://user:password@host/billing, and otherwise a SQLite file.
-func openDatabase(url string) (*sql.DB, fence.Dialect, error) {
-	driver, source, dialect := "pgx", url, fence.PostgreSQL
-	if !strings.Contains(url, "://") {
-		driver, source, dialect = "sqlite", "file:"+url+sqliteOptions, fence.SQLite
+// parseDatabaseURL has no default. If SQLite were one, replicas that lack the variable would each have
+// their own file, and so their own lock cluster.
+func parseDatabaseURL(url string) (driver, source string, dialect fence.Dialect, err error) {
+	file, isSQLite := strings.CutPrefix(url, "sqlite:")
+	switch {
+	case url == "":
+		err = errors.New("set DATABASE_URL to the database that all instances share, such as postgres://user:password@host/billing, or to sqlite:billing.db on a laptop")
+	case isSQLite && os.Getenv("KUBERNETES_SERVICE_HOST") != "":
+		err = errors.New("DATABASE_URL names a SQLite file, so each pod would be a separate lock cluster: use PostgreSQL")
+	case isSQLite:
+		driver, source, dialect = "sqlite", "file:"+file+sqliteOptions, fence.SQLite
+	default:
+		driver, source, dialect = "pgx", url, fence.PostgreSQL
 	}
-	db, err := sql.Open(driver, source)
-	if err == nil {
-		db.SetMaxOpenConns(20)
-	}
-	return db, dialect, err
+	return driver, source, dialect, err
 }
 
 // schema runs at each start. It has no CREATE INDEX, because in PostgreSQL that blocks all writers

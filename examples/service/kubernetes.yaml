@@ -8,19 +8,6 @@ spec:
   ports:
     - {name: api, port: 80, targetPort: api}
 ---
-apiVersion: v1
-kind: Service
-metadata:
-  name: billing-peers
-spec:
-  clusterIP: None
-  # The pods must find each other before they are ready.
-  publishNotReadyAddresses: true
-  selector: {app: billing}
-  ports:
-    - {name: locks, port: 7101}
-    - {name: admin, port: 8081}
----
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -67,11 +54,7 @@ spec:
         - name: billing
           image: billing # the one that you have built and pushed
           env:
-            - {name: RAFTLOCK_JOIN, value: "billing-peers:7101"}
-            - {name: RAFTLOCK_SECRET_FILE, value: "/secret/secret"}
-            - {name: RAFTLOCK_DATA_DIR, value: "/data/raftlock"}
-            - {name: RAFTLOCK_EPHEMERAL, value: "true"} # the emptyDir goes with its pod
-            # PostgreSQL has the bills, and is the arbiter.
+            # PostgreSQL has the bills, and the pods find each other through it.
             - {name: DATABASE_URL, valueFrom: {secretKeyRef: {name: billing-secret, key: database-url}}}
             # Locks stop if the database is down for longer. A lost quorum also takes this long to heal.
             - {name: RAFTLOCK_ARBITER_GRACE, value: "1m"}
@@ -82,7 +65,7 @@ spec:
             # Keeps the voters on different nodes.
             - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             # For commands that you run with kubectl exec.
-            - {name: RAFTLOCK_ENDPOINTS, value: "billing-peers:7101"}
+            - {name: RAFTLOCK_ENDPOINTS, value: "127.0.0.1:7101"}
           ports:
             - {name: locks, containerPort: 7101}
             - {name: api, containerPort: 8080}
@@ -111,8 +94,6 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: secret, mountPath: /secret, readOnly: true}
+            - {name: data, mountPath: /tmp} # raftlock needs one writable place
       volumes:
         - {name: data, emptyDir: {medium: Memory, sizeLimit: 256Mi}} # as much as RAFTLOCK_MEMORY
-        - {name: secret, secret: {secretName: billing-secret}}

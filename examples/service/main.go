@@ -1,8 +1,8 @@
 // Command service is a billing service that embeds raftlock. Any instance takes any request, and
-// only one at a time bills a customer. It also has a scheduled job, probes, metrics and the
-// status page. This starts a single instance, with its data in SQLite:
+// only one at a time charges a customer. It also has a scheduled job, probes, metrics and the
+// status page. This starts an instance with its data in SQLite:
 //
-//	RAFTLOCK_STANDALONE=true go -C examples/service run .
+//	DATABASE_URL=sqlite:billing.db go -C examples/service run .
 //
 // [First steps] explains it, tests it, and deploys it to Kubernetes with PostgreSQL.
 //
@@ -12,7 +12,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
+	"database/sql"
 	"log"
 	"log/slog"
 	"net"
@@ -37,53 +37,44 @@ func main() {
 }
 
 // run serves until ctx ends, or something fails.
-func run(ctx context.Context) (err error) {
-	db, dialect, err := openDatabase(cmp.Or(os.Getenv("DATABASE_URL"), "billing.db"))
+func run(ctx context.Context) error {
+	driver, source, dialect, err := parseDatabaseURL(os.Getenv("DATABASE_URL"))
+	if err != nil {
+		return err
+	}
+	db, err := sql.Open(driver, source)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
+	db.SetMaxOpenConns(20)
+	fenced := fence.NewDB(db, dialect, fence.SingleCommit())
+
+	cfg := embed.Config{Arbiter: arbiter.OpenSQL(driver, source, "billing"), Logger: slog.Default()}
+	return embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
+		return listenAndServe(ctx, member, service{member.Client(), fenced, mockProvider{}})
+	})
+}
+
+// listenAndServe answers the probes at once, and requests when the cluster is up.
+func listenAndServe(ctx context.Context, member *embed.Member, s service) error {
 	api, err := net.Listen("tcp", cmp.Or(os.Getenv("API_ADDR"), "127.0.0.1:8080"))
 	if err != nil {
 		return err
 	}
 	defer api.Close()
-
-	cfg, err := embed.ConfigFromEnv()
+	probes, err := net.Listen("tcp", cmp.Or(os.Getenv("ADMIN_ADDR"), "127.0.0.1:8081"))
 	if err != nil {
 		return err
 	}
-	cfg.Logger = slog.Default()
-	if cfg.Ephemeral { // a cluster without disks
-		cfg.Arbiter = arbiter.SQL(db, dialect, "billing")
-	}
-	member, err := embed.Open(cfg) // it does not wait for the cluster, so the probes answer at once
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, member.Close()) }() // after the requests and the job
-
-	working, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	go func() {
-		<-member.Done() // its disk has failed, for example
-		stop(member.Err())
-	}()
-	admin := &http.Server{
-		Addr:              cmp.Or(os.Getenv("ADMIN_ADDR"), "127.0.0.1:8081"),
-		Handler:           adminHandler(member, os.Getenv("PAGE_PASSWORD")),
-		ReadHeaderTimeout: 10 * time.Second,
-	}
+	admin := &http.Server{Handler: adminHandler(member, os.Getenv("PAGE_PASSWORD")), ReadHeaderTimeout: 10 * time.Second}
 	defer admin.Close()
-	go func() { stop(admin.ListenAndServe()) }()
+	go func() { _ = admin.Serve(probes) }() // if it fails, so does the liveness probe
 
 	select {
 	case <-member.Ready():
-		err = service{member.Client(), fence.NewDB(db, dialect, fence.SingleCommit())}.serve(working, api)
-	case <-working.Done():
+		return s.serve(ctx, api)
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	if ctx.Err() != nil { // a signal
-		return err
-	}
-	return errors.Join(err, cmp.Or(member.Err(), context.Cause(working)))
 }

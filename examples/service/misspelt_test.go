@@ -18,6 +18,9 @@ func (s service) importBill(ctx context.Context, order string) error {
 	const lock = "billing/customer/ada"
 	return client.Do(ctx, s.locks, lock, func(ctx context.Context, token int64) error {
 		return s.fenced.Tx(ctx, lock, token, func(tx *sql.Tx) error {
+			if number, err := findBill(ctx, tx, "ada", order); err != nil || number > 0 {
+				return err
+			}
 			_, err := storeBill(ctx, tx, "ada", order)
 			return err
 		})
@@ -48,7 +51,7 @@ func billAndImport(t *testing.T, s *testcluster.Scenario) {
 		if err != nil {
 			return err
 		}
-		instance := service{p.Client(), fence.NewDB(pool, fence.SQLite, fence.SingleCommit())}
+		instance := service{p.Client(), fence.NewDB(pool, fence.SQLite, fence.SingleCommit()), mockProvider{}}
 		if err := instance.migrate(ctx); err != nil {
 			return err
 		}

@@ -16,8 +16,9 @@ const drain = 20 * time.Second
 
 // service is one instance. Tests give it a client and a database from package testcluster.
 type service struct {
-	locks  client.RaftLockClient
-	fenced *fence.DB
+	locks    client.RaftLockClient
+	fenced   *fence.DB
+	payments provider
 }
 
 // serve answers requests and runs the job until ctx ends, and then lets both finish.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -23,7 +24,8 @@ func init() { slog.SetDefault(slog.New(slog.DiscardHandler)) }
 func TestBillsAndReportsSurviveFaults(t *testing.T) {
 	testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
 		source, db := createDatabase(t)
-		s.Invariant(func() error { return findDuplicates(db) })
+		payments := new(fakeProvider)
+		s.Invariant(func() error { return errors.Join(findDuplicates(db), payments.findWrongCharges(db)) })
 		s.Go(func(ctx context.Context) { placeOrders(ctx, t, s, db) })
 		s.OnRecovered(func() { wantNewBills(t, db) })
 		s.Run(3, func(ctx context.Context, p *testcluster.Process) error {
@@ -31,7 +33,7 @@ func TestBillsAndReportsSurviveFaults(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return service{p.Client(), fence.NewDB(pool, fence.SQLite, fence.SingleCommit())}.serve(ctx, p.Listener())
+			return service{p.Client(), fence.NewDB(pool, fence.SQLite, fence.SingleCommit()), payments}.serve(ctx, p.Listener())
 		})
 	}, testcluster.Strict(), testcluster.CheckLocks(), testcluster.WithRestarts())
 }

@@ -2,7 +2,7 @@
 // workers one does the work, and another takes over when it stops or dies. Start a cluster,
 // and then a worker in each of two other terminals:
 //
-//	RAFTLOCK_STANDALONE=true RAFTLOCK_LISTEN_CLIENT=127.0.0.1:7001 go -C examples/service run .
+//	go run ./cmd/raftlock serve --standalone --name n1 --data-dir raftlock-data --listen-client 127.0.0.1:7001
 //	go run ./examples/worker
 //
 // For a cluster with Join and a secret, give the name in Join as -endpoints, and the files of

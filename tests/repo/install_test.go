@@ -68,7 +68,7 @@ func TestLongCopiedServiceBuilds(t *testing.T) {
 	if err := os.CopyFS(dir, os.DirFS("examples/service")); err != nil {
 		t.Fatal(err)
 	}
-	script := fmt.Sprintf("go mod edit -module billing -replace %s=%q; go test -run TestAnswers .\n", module, root)
+	script := fmt.Sprintf("go mod edit -module billing -replace %s=%q; go test -run TestAnswers ./...\n", module, root)
 	for _, step := range regexp.MustCompile(`(?m)^(?:ARG (.*)|RUN (.*go .* build .*))$`).FindAllStringSubmatch(readText(t, "examples/service/Dockerfile"), -1) {
 		// Without these two settings, the build cache has the libraries already.
 		script += step[1] + strings.NewReplacer(" /out/", " out/", "CGO_ENABLED=0 ", "", " -trimpath", "").Replace(step[2]) + "\n"

@@ -2,48 +2,52 @@
 // runs inside the service itself. Most programs import these packages, and not this one:
 //
 //   - [github.com/raftlock/raftlock/embed] starts this instance's part of the cluster.
-//   - [github.com/raftlock/raftlock/client] takes locks, also as a remote SDK. It has the published API.
+//   - [github.com/raftlock/raftlock/client] takes locks, also as a remote SDK.
+//   - [github.com/raftlock/raftlock/arbiter] lets the instances find each other through your database.
+//   - [github.com/raftlock/raftlock/fence] keeps a former holder from writing to your database.
 //   - [github.com/raftlock/raftlock/group] elects a leader, and spreads work over instances.
 //   - [github.com/raftlock/raftlock/mutex] has mutexes by name, for locks that are used often.
 //   - [github.com/raftlock/raftlock/schedule] runs cron jobs.
 //   - [github.com/raftlock/raftlock/testcluster] runs a whole cluster in a unit test.
 //
-// # Take a lock, and run a job
+// # A complete program
 //
-// Every instance runs this function, with a context that ends at SIGTERM:
+// Start it several times with one database. One instance works, and another takes over when it stops:
 //
-//	func run(ctx context.Context) error {
-//		cfg, err := embed.ConfigFromEnv()
-//		if err != nil {
-//			return err
-//		}
-//		cfg.Logger = slog.Default()
-//		member, err := embed.Start(ctx, cfg)
-//		if err != nil {
-//			return err
-//		}
-//		defer member.Close() // hands this instance's vote to another
+//	package main
 //
-//		// A plain lock: the instances take turns.
-//		err = client.Do(ctx, member.Client(), "migrations", func(ctx context.Context, token int64) error {
-//			fmt.Println(member.Name(), "migrates the database with token", token)
-//			return nil // stop early if ctx ends: the lock may be lost
+//	import (
+//		"context"
+//		"log"
+//		"log/slog"
+//		"os"
+//		"os/signal"
+//		"syscall"
+//
+//		_ "github.com/jackc/pgx/v5/stdlib"
+//		"github.com/raftlock/raftlock/arbiter"
+//		"github.com/raftlock/raftlock/client"
+//		"github.com/raftlock/raftlock/embed"
+//	)
+//
+//	func main() {
+//		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//		defer stop()
+//		cfg := embed.Config{Arbiter: arbiter.OpenSQL("pgx", os.Getenv("DATABASE_URL"), "billing"), Logger: slog.Default()}
+//		err := embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
+//			return client.Lead(ctx, member.Client(), "billing/outbox", func(ctx context.Context, token int64) error {
+//				slog.Info("this instance sends the emails", "token", token)
+//				<-ctx.Done() // work until the lock is lost, or the process stops
+//				return nil
+//			})
 //		})
 //		if err != nil {
-//			return err
+//			log.Fatal(err)
 //		}
-//
-//		// A job: one instance runs it at each due time, until ctx ends.
-//		when := cmp.Or(os.Getenv("SCHEDULE"), "0 2 * * *") // 2:00 UTC
-//		return schedule.Run(ctx, member.Client(), "report", when,
-//			func(ctx context.Context, due time.Time, token int64) error {
-//				fmt.Println(member.Name(), "writes the report for", due.Format(time.RFC3339))
-//				return nil
-//			}, schedule.WithDrain(time.Minute)) // at a shutdown, a run gets this long to finish
 //	}
 //
-// On a laptop, set RAFTLOCK_STANDALONE=true. In production, set RAFTLOCK_JOIN, RAFTLOCK_SECRET and
-// RAFTLOCK_DATA_DIR, and run "raftlock init" once. [First steps] shows each step.
+// The instances find each other, and recover from crashes, through one row in that database.
+// [First steps] takes a service from a laptop to Kubernetes.
 //
 // # Guarantees
 //

@@ -1,34 +1,36 @@
 // Package embed runs one instance of a lock cluster in your process, with its disk, network and TLS.
-// Every instance runs the same code, with a context that ends at SIGTERM:
+// A service needs only its database. Every instance runs the same program:
 //
-//	func run(ctx context.Context) error {
-//		cfg, err := embed.ConfigFromEnv()
-//		if err != nil {
-//			return err
-//		}
-//		cfg.Logger = slog.Default()
-//		member, err := embed.Start(ctx, cfg)
-//		if err != nil {
-//			return err
-//		}
-//		defer member.Close() // hands this instance's vote to another
+//	package main
 //
-//		// A plain lock: the instances take turns.
-//		err = client.Do(ctx, member.Client(), "migrations", func(ctx context.Context, token int64) error {
-//			fmt.Println(member.Name(), "migrates the database with token", token)
-//			return nil // stop early if ctx ends: the lock may be lost
+//	import (
+//		"context"
+//		"log"
+//		"log/slog"
+//		"os"
+//		"os/signal"
+//		"syscall"
+//
+//		_ "github.com/jackc/pgx/v5/stdlib"
+//		"github.com/raftlock/raftlock/arbiter"
+//		"github.com/raftlock/raftlock/client"
+//		"github.com/raftlock/raftlock/embed"
+//	)
+//
+//	func main() {
+//		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//		defer stop()
+//		cfg := embed.Config{Arbiter: arbiter.OpenSQL("pgx", os.Getenv("DATABASE_URL"), "billing"), Logger: slog.Default()}
+//		err := embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
+//			return client.Lead(ctx, member.Client(), "billing/outbox", func(ctx context.Context, token int64) error {
+//				slog.Info("this instance sends the emails", "token", token)
+//				<-ctx.Done() // work until the lock is lost, or the process stops
+//				return nil
+//			})
 //		})
 //		if err != nil {
-//			return err
+//			log.Fatal(err)
 //		}
-//
-//		// A job: one instance runs it at each due time, until ctx ends.
-//		when := cmp.Or(os.Getenv("SCHEDULE"), "0 2 * * *") // 2:00 UTC
-//		return schedule.Run(ctx, member.Client(), "report", when,
-//			func(ctx context.Context, due time.Time, token int64) error {
-//				fmt.Println(member.Name(), "writes the report for", due.Format(time.RFC3339))
-//				return nil
-//			}, schedule.WithDrain(time.Minute)) // at a shutdown, a run gets this long to finish
 //	}
 //
 // [client.Do] takes locks, and [github.com/raftlock/raftlock/schedule.Run] runs jobs.
@@ -36,20 +38,20 @@
 //
 // # Modes
 //
-// A [Config] has one of three modes. [ConfigFromEnv] reads it from the environment.
+// Most services set only Arbiter and Logger in their [Config]. The instances then find each other through
+// one row in the database, and the cluster starts and recovers by itself. There are three other modes:
 //
-//   - Join (RAFTLOCK_JOIN) is for production. Give all instances one DNS name that lists them, a
-//     Secret and a DataDir, and bootstrap with "raftlock init". The cluster then [chooses its voters].
-//     Set Ephemeral if the directory is not on a persistent volume.
-//   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance, for development.
+//   - Join (RAFTLOCK_JOIN) without an Arbiter is for instances with persistent disks. They share a DNS
+//     name and a Secret, and the cluster [chooses its voters]. An operator bootstraps and recovers it.
 //   - InitialCluster (RAFTLOCK_INITIAL_CLUSTER) lists [fixed members], which keep their names and disks.
+//   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance. Never use it for replicas.
 //
-// [Start] waits until the cluster serves, and [Open] does not. Call [Member.Close] at each
-// shutdown, after your requests and jobs have ended.
+// If [Run] does not fit your program, call [Start], which waits until the cluster serves, or [Open],
+// which does not. Then call [Member.Leave] at SIGTERM, and [Member.Close] after your requests and jobs have ended.
 //
 // # Serving remote clients
 //
-// Remote programs connect with [client.Dial]: to the name in Join, or to ListenClient.
+// Remote programs connect with [client.Dial]: to the peer port of any instance, or to ListenClient.
 // [Member.RegisterService] serves them on your own gRPC server instead. For your HTTP server, there
 // are [Member.ReadinessHandler], [Member.HealthHandler], [Member.StatusHandler] and [Member.APIHandler].
 // With a Secret, the last two need [BehindLogin] or [Member.StatusTLS].

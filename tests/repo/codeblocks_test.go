@@ -21,9 +21,9 @@ type claim struct {
 }
 
 var claims = []claim{
+	{page: "README.md", source: "examples/service/smallest/main.go", file: "tests/repo/docs_test.go", test: "TestReadmeProgramCompiles"},
 	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "tests/repo/docs_test.go", test: "TestReadmeCommands"},
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
-	{page: "README.md", source: "examples/worker/main.go", file: "examples/worker/main_unix_test.go", test: "TestSecondWorkerWaitsAndTakesOver"},
 	{page: "docs/guides/testing.md", source: "fence/sqlrow/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", prefix: "s.Invariant(", source: "fence/sqlrow/explore_commit_test.go", test: "TestExploreEndsAtTheFirstViolation"},
 	{page: "docs/guides/testing.md", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},
@@ -35,13 +35,10 @@ var claims = []claim{
 	{page: "docs/guides/testing.md", source: "examples/service/api_test.go", test: "TestAnswers"},
 	{page: "docs/reference/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},
 	{page: "docs/guides/fixed-members.md", source: "embed/example_pages_test.go", test: "TestProgramOfFixedMembers"},
-	{page: "README.md", source: "examples/service/main.go", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongFirstStepsPage"},
-	{page: "README.md", source: "examples/service/api.go", file: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/main.go", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongFirstStepsPage"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/api.go", file: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/jobs.go", file: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/service_test.go", file: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
-	{page: "docs/guides/first-steps.md", source: "examples/service/admin.go", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongFirstStepsPage"},
 	{page: "docs/guides/first-steps.md", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongFirstStepsPage"},
 	{page: "docs/guides/fencing.md", source: "fence/sqlrow/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
 	{page: "docs/guides/published-api.md", source: "examples/published/main.go", file: "examples/published/main_test.go", test: "TestProgram"},

@@ -5,6 +5,7 @@ import (
 	"go/token"
 	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -21,16 +22,30 @@ func readText(t *testing.T, name string) string {
 	return string(b)
 }
 
+const readmeProgram = "examples/service/smallest/main.go"
+
+// TestReadmeProgramCompiles checks that the first block of README.md is the whole of a program, and compiles that.
+func TestReadmeProgramCompiles(t *testing.T) {
+	t.Chdir(moduleRoot)
+	_, program, _ := strings.Cut(readText(t, readmeProgram), "\npackage main\n")
+	if first := fenced.FindStringSubmatch(readText(t, "README.md")); first == nil || first[2] != "package main\n"+program {
+		t.Errorf("README.md does not open with %s", readmeProgram)
+	}
+	if out, err := exec.CommandContext(t.Context(), "go", "-C", filepath.Dir(readmeProgram), "list", "-export").CombinedOutput(); err != nil {
+		t.Errorf("%v: %s", err, out)
+	}
+}
+
 // TestDocExample checks that the package pages show the program of README.md.
 func TestDocExample(t *testing.T) {
 	t.Chdir(moduleRoot)
-	_, code, ok := strings.Cut(readText(t, "examples/nightly/main.go"), "\nfunc run(")
+	_, code, ok := strings.Cut(readText(t, readmeProgram), "\npackage main\n")
 	if !ok {
-		t.Fatal("examples/nightly/main.go has no run")
+		t.Fatalf("%s is no program", readmeProgram)
 	}
 	for _, name := range []string{"doc.go", "embed/doc.go"} {
 		if !strings.Contains(strings.NewReplacer("\n//\t", "\n", "\n//", "\n").Replace(readText(t, name)), code) {
-			t.Errorf("%s does not have the function run of examples/nightly", name)
+			t.Errorf("%s does not have the program of %s", name, readmeProgram)
 		}
 	}
 }
@@ -56,7 +71,7 @@ func TestReadmeCommands(t *testing.T) {
 	readme := readText(t, "README.md")
 	first, second := strings.Index(readme, "go run ./cmd/raftlock demo"), strings.Index(readme, "go test ./...")
 	if first < 0 || second < first {
-		t.Error("README.md does not begin with its two commands")
+		t.Error("README.md lacks its two commands")
 	}
 	if !strings.Contains(readText(t, ".ci/run"), " go test ./...") {
 		t.Error(".ci/run does not run go test ./...")

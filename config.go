@@ -98,7 +98,7 @@ type Config struct {
 type Limits struct {
 	MinTTL      time.Duration // shortest TTL; default 100 ms, at least 1 ms (client.Hold needs over 5 ms)
 	MaxTTL      time.Duration // longest TTL; default 31 days, at most 10 years
-	DefaultTTL  time.Duration // used if a request has no TTL; default 30 s, between MinTTL and MaxTTL
+	DefaultTTL  time.Duration // for a request without a TTL, which client.Do never sends; default 30 s, between MinTTL and MaxTTL
 	DefaultWait time.Duration // used if a request has no wait timeout; default 60 s, at most MaxWait (a remote client stops waiting after 24 h)
 	MaxWait     time.Duration // longest wait timeout; default 24 h, at most 10 years
 

@@ -58,6 +58,10 @@ func recoverCommand() *cobra.Command {
 		Long: `Recovers a cluster that has permanently lost its quorum. docs/guides/disasters.md has the
 full procedure. If the command is interrupted, run it again.
 
+A cluster with an arbiter does not need this command. Leave its instances running, and one
+of them takes over after the grace period. Use it there only if the arbiter is off or gone
+for good, or if you cannot wait.
+
 With --live, it recovers running instances that use --join, without restarting them. The
 instance with the most recent log becomes the first voter. This requires the cluster secret
 or an instance's certificate. Every voter, and every address behind --join, must either

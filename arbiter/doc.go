@@ -10,5 +10,5 @@
 // The package links no database driver and no Kubernetes module. To keep the record somewhere else,
 // implement [Store], and test it with [github.com/raftlock/raftlock/arbiter/arbitertest.Run].
 //
-// [guide]: https://github.com/raftlock/raftlock/blob/main/docs/guides/deployment.md#the-arbiter
+// [guide]: https://github.com/raftlock/raftlock/blob/main/docs/guides/arbiter.md
 package arbiter

@@ -24,16 +24,29 @@ const nothingCompared = "CheckLocks has seen no write that depends on a read, so
 //   - Two locks are nested in both orders, without a limit on either wait or a common outer lock.
 //
 // Atomic increments, version checks, row locks and serializable transactions need no lock. For other
-// protections, use [WithExemptTables]. CheckLocks sees the statements of [Process.OpenDB] and
-// [Process.DialPostgreSQL], and ignores those that it does not understand; docs/guides/testing.md
-// has the list. It does not check fencing tokens: the faults and your own checks do that.
+// protections, use [WithExemptTables] or [WithExemptColumns]. CheckLocks sees the statements of
+// [Process.OpenDB] and [Process.DialPostgreSQL], and ignores those that it does not understand;
+// docs/guides/testing.md has the list. It does not check fencing tokens: the faults and your own
+// checks do that.
 func CheckLocks() ExploreOption {
 	return func(c *exploreConfig) { c.checkLocks = true }
 }
 
 // WithExemptTables makes [CheckLocks] ignore the writes to these tables. Case and schema do not matter.
 func WithExemptTables(tables ...string) ExploreOption {
-	return func(c *exploreConfig) { c.exempt = append(c.exempt, tables...) }
+	return func(c *exploreConfig) {
+		for _, table := range tables {
+			c.exempt = append(c.exempt, lockcheck.Exemption{Table: table})
+		}
+	}
+}
+
+// WithExemptColumns is like [WithExemptTables], but only for the updates of some columns. Use it where
+// the last writer may win, as with the time of a login. CheckLocks cannot tell such a write from one
+// whose value comes from the read.
+func WithExemptColumns(table, column string, more ...string) ExploreOption {
+	e := lockcheck.Exemption{Table: table, Columns: append([]string{column}, more...)}
+	return func(c *exploreConfig) { c.exempt = append(c.exempt, e) }
 }
 
 // newCheckedSession returns nil without CheckLocks.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 	"github.com/raftlock/raftlock/internal/testutil/sqldriver"
 )
 
@@ -169,7 +170,7 @@ type exploreConfig struct {
 	strict      bool
 	restarts    bool
 	checkLocks  bool
-	exempt      []string
+	exempt      []lockcheck.Exemption
 	stallCheck  time.Duration
 	reruns      int
 }
@@ -194,10 +195,10 @@ func (c exploreConfig) validate() error {
 		}
 	}
 	if len(c.exempt) > 0 && !c.checkLocks {
-		errs = append(errs, errors.New("WithExemptTables: it has no effect without CheckLocks"))
+		errs = append(errs, errors.New("WithExemptTables or WithExemptColumns: it has no effect without CheckLocks"))
 	}
-	if slices.Contains(c.exempt, "") {
-		errs = append(errs, errors.New("WithExemptTables: a name is empty"))
+	if slices.ContainsFunc(c.exempt, func(e lockcheck.Exemption) bool { return e.Table == "" || slices.Contains(e.Columns, "") }) {
+		errs = append(errs, errors.New("WithExemptTables or WithExemptColumns: a name is empty"))
 	}
 	return errors.Join(errs...)
 }

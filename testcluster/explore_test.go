@@ -177,6 +177,7 @@ var misuses = map[string]struct {
 	"unknown_fault": {exploring(doNothing, testcluster.WithFaults("flood")), `"flood" is not one of`},
 	"idle_exempt":   {exploring(doNothing, testcluster.WithExemptTables("audit")), "no effect without CheckLocks"},
 	"empty_exempt":  {exploring(doNothing, testcluster.CheckLocks(), testcluster.WithExemptTables("")), "a name is empty"},
+	"empty_column":  {exploring(doNothing, testcluster.CheckLocks(), testcluster.WithExemptColumns("users", "")), "a name is empty"},
 	"nil_option":    {exploring(doNothing, nil), "an option of Explore is nil"},
 	"nil_test":      {exploring(nil), "the function passed to Explore is nil"},
 	"nil_service":   {running(1, nil), "the function passed to Run is nil"},

@@ -127,6 +127,7 @@ func checkCheckLocks(t *testing.T, server string) {
 func TestCheckLocksOnSQLite(t *testing.T) {
 	checkCheckLocks(t, "")
 	t.Run("exempt", checking("", (*depositor).misspeltLock, testcluster.WithExemptTables("account")))
+	t.Run("exempt_column", checking("", (*depositor).misspeltLock, testcluster.WithExemptColumns("account", "balance")))
 }
 
 // The guide's report must occur in a real one, except for its files and lines.

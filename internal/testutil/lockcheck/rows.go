@@ -17,21 +17,35 @@ type Caller struct {
 	Own  []*Grant // those of its context or its goroutine, which a report names
 }
 
+// Exemption is a table whose writes need no lock. With columns, it covers only their updates.
+type Exemption struct {
+	Table   string
+	Columns []string
+}
+
 // Rows finds values that are read and then overwritten under locks that do not exclude each other.
 type Rows struct {
-	exempt []string
+	exempt []Exemption
 	texts  map[string][]tokens
 	reads  map[string][]*read  // the latest, by goroutine
 	writes map[string][]*write // the latest of each kind, by subject
 }
 
-// NewRows returns a check that ignores some tables. It also ignores case, and the schema of a table.
-func NewRows(exempt []string) *Rows {
+// NewRows returns a check that ignores some writes. It also ignores case, and the schema of a table.
+func NewRows(exempt []Exemption) *Rows {
 	r := &Rows{texts: map[string][]tokens{}, reads: map[string][]*read{}, writes: map[string][]*write{}}
-	for _, table := range exempt {
-		r.exempt = append(r.exempt, strings.ToLower(table[strings.LastIndex(table, ".")+1:]))
+	for _, e := range exempt {
+		e.Table = e.Table[strings.LastIndex(e.Table, ".")+1:]
+		r.exempt = append(r.exempt, e)
 	}
 	return r
+}
+
+func (r *Rows) exempts(w *write) bool {
+	isColumn := func(column string) bool { return strings.EqualFold(column, w.column) }
+	return slices.ContainsFunc(r.exempt, func(e Exemption) bool {
+		return strings.EqualFold(e.Table, w.table) && (len(e.Columns) == 0 || slices.ContainsFunc(e.Columns, isColumn))
+	})
 }
 
 // Forget ends a goroutine's piece of work, so that its next write does not depend on its reads so far.
@@ -55,8 +69,8 @@ func (r *Rows) commit(w *write) error {
 	i := slices.IndexFunc(earlier, w.racesWith)
 	if i >= 0 {
 		return fmt.Errorf("%s under locks that do not exclude each other:\n\t%s\n\t%s\n"+
-			"Hold the same exclusive lock in both places, from the read to the commit. If something else protects the table, use WithExemptTables(%q)",
-			w.subject, earlier[i].report, w.report, w.table)
+			"Hold the same exclusive lock in both places, from the read to the commit. If this write needs no lock, use %s",
+			w.subject, earlier[i].report, w.report, w.exemption())
 	}
 	r.writes[w.subject] = append(slices.DeleteFunc(earlier, w.replaces), w)
 	return nil

@@ -166,8 +166,23 @@ func TestRowsPassesCorrectCode(t *testing.T) {
 		"serializable numbers":  {"lock a|" + number, "BEGIN Serializable|" + number + "|COMMIT"},
 		"insert after a lookup": {"lock a|SELECT n FROM t|INSERT INTO t (n) VALUES (1)", "lock b|SELECT n FROM t|INSERT INTO t (n) VALUES (1)"},
 	} {
-		if err := inTurn(lockcheck.NewRows([]string{"public.Audit"}), scripts); err != nil {
+		if err := inTurn(lockcheck.NewRows([]lockcheck.Exemption{{Table: "public.Audit"}}), scripts); err != nil {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestRowsExemptsOnlyTheNamedColumns(t *testing.T) {
+	exempt := []lockcheck.Exemption{{Table: "t", Columns: []string{"Last_Login"}}}
+	for script, advice := range map[string]string{
+		"SELECT * FROM t|UPDATE t SET last_login = $1 WHERE id = 7":        "",
+		"SELECT * FROM t|UPDATE t SET last_login = $1, n = 1 WHERE id = 7": `WithExemptColumns("t", "n")`,
+		"SELECT * FROM u|UPDATE u SET last_login = $1 WHERE id = 7":        `WithExemptColumns("u", "last_login")`,
+		"share a|" + number: `WithExemptTables("t")`,
+	} {
+		err := inTurn(lockcheck.NewRows(exempt), []string{script})
+		if (err == nil) != (advice == "") || !strings.Contains(fmt.Sprint(err), advice) {
+			t.Errorf("%q: got %v, want the advice %q", script, err, advice)
 		}
 	}
 }

@@ -154,12 +154,13 @@ func (s *Session) noteChanges(changes []change, st Statement, by Caller) (err er
 	for _, c := range changes {
 		var writes []*write
 		switch {
-		case st.Rows == 0 || s.advisory || slices.Contains(s.rows.exempt, c.table):
+		case st.Rows == 0 || s.advisory:
 		case c.inserted != nil:
 			writes = s.inserts(c, by)
 		case !c.vague:
 			writes = s.updates(c, by)
 		}
+		writes = slices.DeleteFunc(writes, s.rows.exempts)
 		if c.inserted == nil {
 			s.lockRows(c.table, c.key)
 		}
@@ -192,7 +193,7 @@ func (s *Session) updates(c change, by Caller) (writes []*write) {
 	row := c.table + c.key.where()
 	subject := func(column string) string { return fmt.Sprintf("%s of %s is read and then overwritten", column, row) }
 	for _, column := range c.incremented {
-		w := &write{kind: increment, table: c.table, subject: subject(column), by: by}
+		w := &write{kind: increment, table: c.table, column: column, subject: subject(column), by: by}
 		if s.tx != nil {
 			w.rowLock = slices.Clip(s.tx.rowLocks)
 		}
@@ -205,7 +206,7 @@ func (s *Session) updates(c change, by Caller) (writes []*write) {
 		if r == nil || !r.use(subject(column)) || c.conditional {
 			continue
 		}
-		w := &write{kind: overwrite, table: c.table, subject: subject(column), by: by, read: r, state: maps.Clone(r.where.equal)}
+		w := &write{kind: overwrite, table: c.table, column: column, subject: subject(column), by: by, read: r, state: maps.Clone(r.where.equal)}
 		maps.DeleteFunc(w.state, func(column, _ string) bool { return !slices.Contains(c.overwritten, column) })
 		if s.tx != nil && r.tx == s.tx {
 			if s.tx.isolation >= Snapshot || r.locksRows() || slices.Contains(r.rowLocks, row) {

@@ -19,6 +19,7 @@ const (
 type write struct {
 	kind    writeKind
 	table   string
+	column  string // empty for an insert
 	subject string // two writes can conflict only if they have the same; it begins the report
 	by      Caller
 	read    *read // nil for an increment
@@ -55,6 +56,14 @@ func (w *write) settle() {
 	if w.meant {
 		w.report = text + ", under " + strings.Join(named, " and ")
 	}
+}
+
+// exemption returns the narrowest option that makes the check ignore w.
+func (w *write) exemption() string {
+	if w.kind == insert {
+		return fmt.Sprintf("WithExemptTables(%q)", w.table)
+	}
+	return fmt.Sprintf("WithExemptColumns(%q, %q)", w.table, w.column)
 }
 
 func unique(grants []*Grant) (all []*Grant) {

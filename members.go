@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -44,14 +45,14 @@ var (
 	// ErrNoSuchMember is returned by RemoveMember, ReplaceMember and TransferLeadership if no
 	// member has the given name. When you retry a removal whose outcome was unknown, it means that
 	// the removal succeeded. The error also wraps client.ErrInvalidArgument.
-	ErrNoSuchMember = errors.New("raftlock: no such member")
+	ErrNoSuchMember = errtext.New("no such member")
 	// ErrMemberExists is returned by AddMember if the name is in use, unless that member was added
 	// with the same address. The error also wraps client.ErrInvalidArgument.
-	ErrMemberExists = errors.New("raftlock: a member of this name exists")
+	ErrMemberExists = errtext.New("a member of this name exists")
 	// ErrChangeRefused is returned if a change would leave the cluster without a reachable quorum
 	// or with too many members, or if the target of a leadership transfer cannot take over. The
 	// message says what to fix before you retry. The error also wraps client.ErrUnavailable.
-	ErrChangeRefused = errors.New("raftlock: change of the members refused")
+	ErrChangeRefused = errtext.New("change of the members refused")
 )
 
 // Members returns the cluster's members, sorted by name. The read is linearizable: it reflects

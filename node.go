@@ -137,11 +137,15 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Recorder: n.recorder, Leader: n.peers.Leader, Send: n.peers.SendDiagnostics,
 	})
 	n.watchers = watchlog.New(n.life, cfg.Limits.Pending, match)
+	var conditions func() client.Conditions
+	if instance, ok := cfg.Transport.(interface{ Conditions() client.Conditions }); ok && managed {
+		conditions = instance.Conditions
+	}
 	n.local = localclient.New(localclient.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
-		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor,
+		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Conditions: conditions,
 	})
 	if misfit := found.CheckNames(boot); misfit != nil {
 		excuses := func(answer *bootstrap.Hello) bool { return start.Excuses(found, answer) }

@@ -37,6 +37,7 @@ var added = []string{
 	"Held.Done",
 	"Held.Err",
 	"Held.Lock",
+	"Conditions",
 	"Held.Release",
 	"Held.Token",
 	"Held.Wanted",
@@ -79,6 +80,7 @@ var addedFields = map[string][]string{
 	"LockFilter":        {"Wanted []int64"},
 	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles", "NoLookup bool", "Stream StreamMode"},
 	"GetStatusRequest":  {"IncludeMembers bool"},
+	"HealthStatus":      {"Conditions *Conditions"},
 	"ClusterStatus":     {"Members []*MemberStatus"},
 
 	"GetLockInfoRequest": {"Version int64"},

@@ -150,9 +150,20 @@ func membersOf(members []*pb.MemberStatus) (list []*MemberStatus) {
 		list = append(list, &MemberStatus{
 			Name: m.GetName(), Role: m.GetRole(), Answers: m.GetAnswers(), Problem: m.GetProblem(), Warnings: m.GetWarnings(),
 			LagKnown: m.GetLagKnown(), Lag: m.GetLag(), DiskLatency: m.GetDiskLatency().AsDuration(), Version: m.GetVersion(),
+			Conditions: conditionsOf(m.GetConditions()),
 		})
 	}
 	return list
+}
+
+func conditionsOf(c *pb.Conditions) *Conditions {
+	if c == nil {
+		return nil
+	}
+	return &Conditions{
+		TwoClusters: c.GetTwoClusters(), PendingChange: c.GetPendingChange(), ArbiterFailure: c.GetArbiterFailure(),
+		MandateLeft: c.GetMandateLeft().AsDuration(), Paired: c.GetPaired(),
+	}
 }
 
 func raftOf(r *pb.RaftStatus) *RaftStatus {
@@ -198,6 +209,7 @@ func healthOf(h *pb.HealthStatus) *HealthStatus {
 		return nil
 	}
 	return &HealthStatus{
+		Conditions:          conditionsOf(h.GetConditions()),
 		Status:              servingOf(h.GetStatus()),
 		Message:             h.GetMessage(),
 		IsRaftLeader:        h.GetIsRaftLeader(),

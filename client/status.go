@@ -49,6 +49,28 @@ type MemberStatus struct {
 
 	// Version is the member's raftlock version.
 	Version string
+
+	// Conditions is what the warnings say about the cluster, for programs. It may be nil.
+	Conditions *Conditions
+}
+
+// Conditions is what an instance with Join or an arbiter has found out about its cluster. Fixed
+// members and older versions report none. The texts are for people, and may change.
+type Conditions struct {
+	// TwoClusters is set if the instance has found a second cluster, and describes it.
+	TwoClusters string
+
+	// PendingChange is set by the leader while a voter must not stop, and says what it waits for.
+	PendingChange string
+
+	// ArbiterFailure is set while the instance cannot use its arbiter, and says why.
+	ArbiterFailure string
+
+	// MandateLeft is how long the instance may still lead without its arbiter. It is 0 without a mandate.
+	MandateLeft time.Duration
+
+	// Paired reports that the cluster has two voters, and the arbiter lets either go on alone.
+	Paired bool
 }
 
 // RaftStatus is one member's raft state. It can differ between members because of replication lag.
@@ -187,4 +209,7 @@ type HealthStatus struct {
 
 	// LastHealthCheckAt is when the check ran, according to the member's wall clock.
 	LastHealthCheckAt time.Time
+
+	// Conditions is what Message says about the cluster, for programs. It may be nil.
+	Conditions *Conditions
 }

@@ -7,13 +7,14 @@
 package pb
 
 import (
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
+
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
 )
 
 const (
@@ -190,7 +191,7 @@ func (x HealthStatus_ServingStatus) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HealthStatus_ServingStatus.Descriptor instead.
 func (HealthStatus_ServingStatus) EnumDescriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{33, 0}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{34, 0}
 }
 
 // ErrorDetail describes why a call was rejected or failed.
@@ -1688,7 +1689,9 @@ type MemberStatus struct {
 	// The median duration of its recent log writes.
 	DiskLatency *durationpb.Duration `protobuf:"bytes,8,opt,name=disk_latency,json=diskLatency,proto3" json:"disk_latency,omitempty"`
 	// Its version of raftlock.
-	Version       string `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
+	Version string `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
+	// What its warnings say about the cluster, for programs.
+	Conditions    *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1786,6 +1789,96 @@ func (x *MemberStatus) GetVersion() string {
 	return ""
 }
 
+func (x *MemberStatus) GetConditions() *Conditions {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+// Conditions is what an instance with Join or an arbiter has found out about its cluster. Fixed
+// members and older versions send none. The texts are for people, and may change.
+type Conditions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set if the instance has found a second cluster, and describes it.
+	TwoClusters string `protobuf:"bytes,1,opt,name=two_clusters,json=twoClusters,proto3" json:"two_clusters,omitempty"`
+	// Set by the leader while a voter must not stop, and says what it waits for.
+	PendingChange string `protobuf:"bytes,2,opt,name=pending_change,json=pendingChange,proto3" json:"pending_change,omitempty"`
+	// Set while the instance cannot use its arbiter, and says why.
+	ArbiterFailure string `protobuf:"bytes,3,opt,name=arbiter_failure,json=arbiterFailure,proto3" json:"arbiter_failure,omitempty"`
+	// How long it may still lead without its arbiter. Zero without a mandate.
+	MandateLeft *durationpb.Duration `protobuf:"bytes,4,opt,name=mandate_left,json=mandateLeft,proto3" json:"mandate_left,omitempty"`
+	// Whether the cluster has two voters, and the arbiter lets either go on alone.
+	Paired        bool `protobuf:"varint,5,opt,name=paired,proto3" json:"paired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Conditions) Reset() {
+	*x = Conditions{}
+	mi := &file_pb_raftlock_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Conditions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Conditions) ProtoMessage() {}
+
+func (x *Conditions) ProtoReflect() protoreflect.Message {
+	mi := &file_pb_raftlock_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Conditions.ProtoReflect.Descriptor instead.
+func (*Conditions) Descriptor() ([]byte, []int) {
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Conditions) GetTwoClusters() string {
+	if x != nil {
+		return x.TwoClusters
+	}
+	return ""
+}
+
+func (x *Conditions) GetPendingChange() string {
+	if x != nil {
+		return x.PendingChange
+	}
+	return ""
+}
+
+func (x *Conditions) GetArbiterFailure() string {
+	if x != nil {
+		return x.ArbiterFailure
+	}
+	return ""
+}
+
+func (x *Conditions) GetMandateLeft() *durationpb.Duration {
+	if x != nil {
+		return x.MandateLeft
+	}
+	return nil
+}
+
+func (x *Conditions) GetPaired() bool {
+	if x != nil {
+		return x.Paired
+	}
+	return false
+}
+
 // HealthRequest asks a member whether it can serve.
 type HealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1797,7 +1890,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_pb_raftlock_proto_msgTypes[20]
+	mi := &file_pb_raftlock_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1809,7 +1902,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[20]
+	mi := &file_pb_raftlock_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1822,7 +1915,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{20}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *HealthRequest) GetServiceName() string {
@@ -1847,7 +1940,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_pb_raftlock_proto_msgTypes[21]
+	mi := &file_pb_raftlock_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +1952,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[21]
+	mi := &file_pb_raftlock_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +1965,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{21}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HealthResponse) GetStatus() HealthStatus_ServingStatus {
@@ -1905,7 +1998,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_pb_raftlock_proto_msgTypes[22]
+	mi := &file_pb_raftlock_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1917,7 +2010,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[22]
+	mi := &file_pb_raftlock_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1930,7 +2023,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{22}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{23}
 }
 
 // PingResponse answers a PingRequest.
@@ -1944,7 +2037,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_pb_raftlock_proto_msgTypes[23]
+	mi := &file_pb_raftlock_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2049,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[23]
+	mi := &file_pb_raftlock_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2062,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{23}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PingResponse) GetHasLeader() bool {
@@ -2006,7 +2099,7 @@ type LockFilter struct {
 
 func (x *LockFilter) Reset() {
 	*x = LockFilter{}
-	mi := &file_pb_raftlock_proto_msgTypes[24]
+	mi := &file_pb_raftlock_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2018,7 +2111,7 @@ func (x *LockFilter) String() string {
 func (*LockFilter) ProtoMessage() {}
 
 func (x *LockFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[24]
+	mi := &file_pb_raftlock_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2031,7 +2124,7 @@ func (x *LockFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockFilter.ProtoReflect.Descriptor instead.
 func (*LockFilter) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{24}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LockFilter) GetLockIdPattern() string {
@@ -2116,7 +2209,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_pb_raftlock_proto_msgTypes[25]
+	mi := &file_pb_raftlock_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2221,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[25]
+	mi := &file_pb_raftlock_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2234,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{25}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Lock) GetLockId() string {
@@ -2235,7 +2328,7 @@ type LockInfo struct {
 
 func (x *LockInfo) Reset() {
 	*x = LockInfo{}
-	mi := &file_pb_raftlock_proto_msgTypes[26]
+	mi := &file_pb_raftlock_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2247,7 +2340,7 @@ func (x *LockInfo) String() string {
 func (*LockInfo) ProtoMessage() {}
 
 func (x *LockInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[26]
+	mi := &file_pb_raftlock_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2260,7 +2353,7 @@ func (x *LockInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockInfo.ProtoReflect.Descriptor instead.
 func (*LockInfo) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{26}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LockInfo) GetLockId() string {
@@ -2370,7 +2463,7 @@ type HolderInfo struct {
 
 func (x *HolderInfo) Reset() {
 	*x = HolderInfo{}
-	mi := &file_pb_raftlock_proto_msgTypes[27]
+	mi := &file_pb_raftlock_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2475,7 @@ func (x *HolderInfo) String() string {
 func (*HolderInfo) ProtoMessage() {}
 
 func (x *HolderInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[27]
+	mi := &file_pb_raftlock_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2488,7 @@ func (x *HolderInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderInfo.ProtoReflect.Descriptor instead.
 func (*HolderInfo) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{27}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HolderInfo) GetClientId() string {
@@ -2470,7 +2563,7 @@ type WaiterInfo struct {
 
 func (x *WaiterInfo) Reset() {
 	*x = WaiterInfo{}
-	mi := &file_pb_raftlock_proto_msgTypes[28]
+	mi := &file_pb_raftlock_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2482,7 +2575,7 @@ func (x *WaiterInfo) String() string {
 func (*WaiterInfo) ProtoMessage() {}
 
 func (x *WaiterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[28]
+	mi := &file_pb_raftlock_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2495,7 +2588,7 @@ func (x *WaiterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaiterInfo.ProtoReflect.Descriptor instead.
 func (*WaiterInfo) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{28}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WaiterInfo) GetClientId() string {
@@ -2564,7 +2657,7 @@ type BackoffAdvice struct {
 
 func (x *BackoffAdvice) Reset() {
 	*x = BackoffAdvice{}
-	mi := &file_pb_raftlock_proto_msgTypes[29]
+	mi := &file_pb_raftlock_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2669,7 @@ func (x *BackoffAdvice) String() string {
 func (*BackoffAdvice) ProtoMessage() {}
 
 func (x *BackoffAdvice) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[29]
+	mi := &file_pb_raftlock_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2682,7 @@ func (x *BackoffAdvice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackoffAdvice.ProtoReflect.Descriptor instead.
 func (*BackoffAdvice) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{29}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BackoffAdvice) GetInitialBackoff() *durationpb.Duration {
@@ -2651,7 +2744,7 @@ type RaftStatus struct {
 
 func (x *RaftStatus) Reset() {
 	*x = RaftStatus{}
-	mi := &file_pb_raftlock_proto_msgTypes[30]
+	mi := &file_pb_raftlock_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2663,7 +2756,7 @@ func (x *RaftStatus) String() string {
 func (*RaftStatus) ProtoMessage() {}
 
 func (x *RaftStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[30]
+	mi := &file_pb_raftlock_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2676,7 +2769,7 @@ func (x *RaftStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftStatus.ProtoReflect.Descriptor instead.
 func (*RaftStatus) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{30}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RaftStatus) GetNodeId() string {
@@ -2777,7 +2870,7 @@ type PeerState struct {
 
 func (x *PeerState) Reset() {
 	*x = PeerState{}
-	mi := &file_pb_raftlock_proto_msgTypes[31]
+	mi := &file_pb_raftlock_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +2882,7 @@ func (x *PeerState) String() string {
 func (*PeerState) ProtoMessage() {}
 
 func (x *PeerState) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[31]
+	mi := &file_pb_raftlock_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +2895,7 @@ func (x *PeerState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerState.ProtoReflect.Descriptor instead.
 func (*PeerState) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{31}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PeerState) GetNextIndex() uint64 {
@@ -2870,7 +2963,7 @@ type LockManagerStats struct {
 
 func (x *LockManagerStats) Reset() {
 	*x = LockManagerStats{}
-	mi := &file_pb_raftlock_proto_msgTypes[32]
+	mi := &file_pb_raftlock_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +2975,7 @@ func (x *LockManagerStats) String() string {
 func (*LockManagerStats) ProtoMessage() {}
 
 func (x *LockManagerStats) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[32]
+	mi := &file_pb_raftlock_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +2988,7 @@ func (x *LockManagerStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockManagerStats.ProtoReflect.Descriptor instead.
 func (*LockManagerStats) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{32}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LockManagerStats) GetActiveLocksCount() int32 {
@@ -2970,13 +3063,15 @@ type HealthStatus struct {
 	Uptime *durationpb.Duration `protobuf:"bytes,9,opt,name=uptime,proto3" json:"uptime,omitempty"`
 	// When the health was checked, by this member's wall clock.
 	LastHealthCheckAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_health_check_at,json=lastHealthCheckAt,proto3" json:"last_health_check_at,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// What the message says about the cluster, for programs.
+	Conditions    *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealthStatus) Reset() {
 	*x = HealthStatus{}
-	mi := &file_pb_raftlock_proto_msgTypes[33]
+	mi := &file_pb_raftlock_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2988,7 +3083,7 @@ func (x *HealthStatus) String() string {
 func (*HealthStatus) ProtoMessage() {}
 
 func (x *HealthStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_raftlock_proto_msgTypes[33]
+	mi := &file_pb_raftlock_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3001,7 +3096,7 @@ func (x *HealthStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthStatus.ProtoReflect.Descriptor instead.
 func (*HealthStatus) Descriptor() ([]byte, []int) {
-	return file_pb_raftlock_proto_rawDescGZIP(), []int{33}
+	return file_pb_raftlock_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HealthStatus) GetStatus() HealthStatus_ServingStatus {
@@ -3070,6 +3165,13 @@ func (x *HealthStatus) GetUptime() *durationpb.Duration {
 func (x *HealthStatus) GetLastHealthCheckAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.LastHealthCheckAt
+	}
+	return nil
+}
+
+func (x *HealthStatus) GetConditions() *Conditions {
+	if x != nil {
+		return x.Conditions
 	}
 	return nil
 }
@@ -3191,7 +3293,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\n" +
 	"lock_stats\x18\x02 \x01(\v2\x1a.raftlock.LockManagerStatsR\tlockStats\x12.\n" +
 	"\x06health\x18\x03 \x01(\v2\x16.raftlock.HealthStatusR\x06health\x120\n" +
-	"\amembers\x18d \x03(\v2\x16.raftlock.MemberStatusR\amembers\"\x8d\x02\n" +
+	"\amembers\x18d \x03(\v2\x16.raftlock.MemberStatusR\amembers\"\xc3\x02\n" +
 	"\fMemberStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x18\n" +
@@ -3201,7 +3303,17 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\tlag_known\x18\x06 \x01(\bR\blagKnown\x12\x10\n" +
 	"\x03lag\x18\a \x01(\x04R\x03lag\x12<\n" +
 	"\fdisk_latency\x18\b \x01(\v2\x19.google.protobuf.DurationR\vdiskLatency\x12\x18\n" +
-	"\aversion\x18\t \x01(\tR\aversion\"2\n" +
+	"\aversion\x18\t \x01(\tR\aversion\x124\n" +
+	"\n" +
+	"conditions\x18d \x01(\v2\x14.raftlock.ConditionsR\n" +
+	"conditions\"\xd5\x01\n" +
+	"\n" +
+	"Conditions\x12!\n" +
+	"\ftwo_clusters\x18\x01 \x01(\tR\vtwoClusters\x12%\n" +
+	"\x0epending_change\x18\x02 \x01(\tR\rpendingChange\x12'\n" +
+	"\x0farbiter_failure\x18\x03 \x01(\tR\x0earbiterFailure\x12<\n" +
+	"\fmandate_left\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmandateLeft\x12\x16\n" +
+	"\x06paired\x18\x05 \x01(\bR\x06paired\"2\n" +
 	"\rHealthRequest\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\"\xa1\x01\n" +
 	"\x0eHealthResponse\x12<\n" +
@@ -3323,7 +3435,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x15average_hold_duration\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x13averageHoldDuration\x12=\n" +
 	"\x1bacquisition_rate_per_second\x18\x05 \x01(\x01R\x18acquisitionRatePerSecond\x125\n" +
 	"\x17release_rate_per_second\x18\x06 \x01(\x01R\x14releaseRatePerSecond\x129\n" +
-	"\x19expired_locks_last_period\x18\a \x01(\x05R\x16expiredLocksLastPeriod\"\xa7\x04\n" +
+	"\x19expired_locks_last_period\x18\a \x01(\x05R\x16expiredLocksLastPeriod\"\xdd\x04\n" +
 	"\fHealthStatus\x12<\n" +
 	"\x06status\x18\x01 \x01(\x0e2$.raftlock.HealthStatus.ServingStatusR\x06status\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12$\n" +
@@ -3335,7 +3447,10 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x15current_total_waiters\x18\b \x01(\x05R\x13currentTotalWaiters\x121\n" +
 	"\x06uptime\x18\t \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x12K\n" +
 	"\x14last_health_check_at\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\x11lastHealthCheckAt\":\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x11lastHealthCheckAt\x124\n" +
+	"\n" +
+	"conditions\x18d \x01(\v2\x14.raftlock.ConditionsR\n" +
+	"conditions\":\n" +
 	"\rServingStatus\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\v\n" +
 	"\aSERVING\x10\x01\x12\x0f\n" +
@@ -3388,7 +3503,7 @@ func file_pb_raftlock_proto_rawDescGZIP() []byte {
 }
 
 var file_pb_raftlock_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_pb_raftlock_proto_goTypes = []any{
 	(ErrorCode)(0),                  // 0: raftlock.ErrorCode
 	(HealthStatus_ServingStatus)(0), // 1: raftlock.HealthStatus.ServingStatus
@@ -3412,119 +3527,123 @@ var file_pb_raftlock_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),        // 19: raftlock.GetStatusRequest
 	(*GetStatusResponse)(nil),       // 20: raftlock.GetStatusResponse
 	(*MemberStatus)(nil),            // 21: raftlock.MemberStatus
-	(*HealthRequest)(nil),           // 22: raftlock.HealthRequest
-	(*HealthResponse)(nil),          // 23: raftlock.HealthResponse
-	(*PingRequest)(nil),             // 24: raftlock.PingRequest
-	(*PingResponse)(nil),            // 25: raftlock.PingResponse
-	(*LockFilter)(nil),              // 26: raftlock.LockFilter
-	(*Lock)(nil),                    // 27: raftlock.Lock
-	(*LockInfo)(nil),                // 28: raftlock.LockInfo
-	(*HolderInfo)(nil),              // 29: raftlock.HolderInfo
-	(*WaiterInfo)(nil),              // 30: raftlock.WaiterInfo
-	(*BackoffAdvice)(nil),           // 31: raftlock.BackoffAdvice
-	(*RaftStatus)(nil),              // 32: raftlock.RaftStatus
-	(*PeerState)(nil),               // 33: raftlock.PeerState
-	(*LockManagerStats)(nil),        // 34: raftlock.LockManagerStats
-	(*HealthStatus)(nil),            // 35: raftlock.HealthStatus
-	nil,                             // 36: raftlock.ErrorDetail.DetailsEntry
-	nil,                             // 37: raftlock.AcquireRequest.MetadataEntry
-	nil,                             // 38: raftlock.LockFilter.MetadataFilterEntry
-	nil,                             // 39: raftlock.Lock.MetadataEntry
-	nil,                             // 40: raftlock.LockInfo.MetadataEntry
-	nil,                             // 41: raftlock.HolderInfo.MetadataEntry
-	nil,                             // 42: raftlock.RaftStatus.ReplicationEntry
-	(*durationpb.Duration)(nil),     // 43: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 44: google.protobuf.Timestamp
+	(*Conditions)(nil),              // 22: raftlock.Conditions
+	(*HealthRequest)(nil),           // 23: raftlock.HealthRequest
+	(*HealthResponse)(nil),          // 24: raftlock.HealthResponse
+	(*PingRequest)(nil),             // 25: raftlock.PingRequest
+	(*PingResponse)(nil),            // 26: raftlock.PingResponse
+	(*LockFilter)(nil),              // 27: raftlock.LockFilter
+	(*Lock)(nil),                    // 28: raftlock.Lock
+	(*LockInfo)(nil),                // 29: raftlock.LockInfo
+	(*HolderInfo)(nil),              // 30: raftlock.HolderInfo
+	(*WaiterInfo)(nil),              // 31: raftlock.WaiterInfo
+	(*BackoffAdvice)(nil),           // 32: raftlock.BackoffAdvice
+	(*RaftStatus)(nil),              // 33: raftlock.RaftStatus
+	(*PeerState)(nil),               // 34: raftlock.PeerState
+	(*LockManagerStats)(nil),        // 35: raftlock.LockManagerStats
+	(*HealthStatus)(nil),            // 36: raftlock.HealthStatus
+	nil,                             // 37: raftlock.ErrorDetail.DetailsEntry
+	nil,                             // 38: raftlock.AcquireRequest.MetadataEntry
+	nil,                             // 39: raftlock.LockFilter.MetadataFilterEntry
+	nil,                             // 40: raftlock.Lock.MetadataEntry
+	nil,                             // 41: raftlock.LockInfo.MetadataEntry
+	nil,                             // 42: raftlock.HolderInfo.MetadataEntry
+	nil,                             // 43: raftlock.RaftStatus.ReplicationEntry
+	(*durationpb.Duration)(nil),     // 44: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
 }
 var file_pb_raftlock_proto_depIdxs = []int32{
 	0,  // 0: raftlock.ErrorDetail.code:type_name -> raftlock.ErrorCode
-	36, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
-	43, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	43, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
-	37, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
-	43, // 5: raftlock.AcquireRequest.waited:type_name -> google.protobuf.Duration
-	27, // 6: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
-	31, // 7: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
+	37, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
+	44, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	44, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
+	38, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
+	44, // 5: raftlock.AcquireRequest.waited:type_name -> google.protobuf.Duration
+	28, // 6: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
+	32, // 7: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
 	2,  // 8: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
-	43, // 9: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	43, // 10: raftlock.AcquireResponse.waited:type_name -> google.protobuf.Duration
+	44, // 9: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	44, // 10: raftlock.AcquireResponse.waited:type_name -> google.protobuf.Duration
 	2,  // 11: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
-	43, // 12: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
-	27, // 13: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
+	44, // 12: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
+	28, // 13: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
 	2,  // 14: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
-	28, // 15: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
+	29, // 15: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
 	2,  // 16: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
-	26, // 17: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	43, // 18: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
-	28, // 19: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	43, // 20: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
-	43, // 21: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	43, // 22: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	27, // 17: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
+	44, // 18: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	29, // 19: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
+	44, // 20: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
+	44, // 21: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	44, // 22: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
 	2,  // 23: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
 	2,  // 24: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
-	31, // 25: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
-	32, // 26: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
-	34, // 27: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
-	35, // 28: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
+	32, // 25: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
+	33, // 26: raftlock.GetStatusResponse.raft_status:type_name -> raftlock.RaftStatus
+	35, // 27: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
+	36, // 28: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
 	21, // 29: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
-	43, // 30: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
-	1,  // 31: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	35, // 32: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	44, // 33: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	44, // 34: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	38, // 35: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	44, // 36: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 37: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	39, // 38: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	43, // 39: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	44, // 40: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 41: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	30, // 42: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	40, // 43: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	44, // 44: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	43, // 45: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	29, // 46: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
-	44, // 47: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	43, // 48: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
-	41, // 49: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
-	44, // 50: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	44, // 51: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	43, // 52: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	43, // 53: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	42, // 54: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	44, // 55: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	43, // 56: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 57: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	43, // 58: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	44, // 59: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	33, // 60: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 61: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 62: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 63: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 64: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 65: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 66: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 67: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 68: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 69: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	22, // 70: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	24, // 71: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 72: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 73: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 74: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 75: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 76: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 77: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 78: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 79: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 80: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	23, // 81: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	25, // 82: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	72, // [72:83] is the sub-list for method output_type
-	61, // [61:72] is the sub-list for method input_type
-	61, // [61:61] is the sub-list for extension type_name
-	61, // [61:61] is the sub-list for extension extendee
-	0,  // [0:61] is the sub-list for field type_name
+	44, // 30: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	22, // 31: raftlock.MemberStatus.conditions:type_name -> raftlock.Conditions
+	44, // 32: raftlock.Conditions.mandate_left:type_name -> google.protobuf.Duration
+	1,  // 33: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	36, // 34: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	45, // 35: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	45, // 36: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	39, // 37: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	45, // 38: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	45, // 39: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	40, // 40: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	44, // 41: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	45, // 42: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	45, // 43: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	31, // 44: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	41, // 45: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	45, // 46: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	44, // 47: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	30, // 48: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	45, // 49: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 50: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	42, // 51: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	45, // 52: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	45, // 53: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	44, // 54: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	44, // 55: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	43, // 56: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	45, // 57: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	44, // 58: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 59: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	44, // 60: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	45, // 61: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	22, // 62: raftlock.HealthStatus.conditions:type_name -> raftlock.Conditions
+	34, // 63: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 64: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 65: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 66: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 67: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 68: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 69: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 70: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 71: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 72: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	23, // 73: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	25, // 74: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 75: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 76: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 77: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 78: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 79: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 80: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 81: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 82: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 83: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	24, // 84: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	26, // 85: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	75, // [75:86] is the sub-list for method output_type
+	64, // [64:75] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }
@@ -3538,7 +3657,7 @@ func file_pb_raftlock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_raftlock_proto_rawDesc), len(file_pb_raftlock_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

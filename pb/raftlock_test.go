@@ -35,7 +35,8 @@ var fieldsOf = map[string]string{
 	"GetStatusRequest":      `1 include_replication_details:bool, 100 include_members:bool`,
 	"GetStatusResponse":     `1 raft_status:RaftStatus, 2 lock_stats:LockManagerStats, 3 health:HealthStatus, 100 members:repeated MemberStatus`,
 	"MemberStatus": `1 name:string, 2 role:string, 3 answers:bool, 4 problem:string, 5 warnings:repeated string,
-		6 lag_known:bool, 7 lag:uint64, 8 disk_latency:Duration, 9 version:string`,
+		6 lag_known:bool, 7 lag:uint64, 8 disk_latency:Duration, 9 version:string, 100 conditions:Conditions`,
+	"Conditions":     `1 two_clusters:string, 2 pending_change:string, 3 arbiter_failure:string, 4 mandate_left:Duration, 5 paired:bool`,
 	"HealthRequest":  `1 service_name:string`,
 	"PingRequest":    ``,
 	"PingResponse":   `1 has_leader:bool`,
@@ -58,7 +59,7 @@ var fieldsOf = map[string]string{
 	"LockManagerStats": `1 active_locks_count:int32, 2 total_waiters_count:int32, 3 contested_locks_count:int32, 4 average_hold_duration:Duration,
 		5 acquisition_rate_per_second:double, 6 release_rate_per_second:double, 7 expired_locks_last_period:int32`,
 	"HealthStatus": `1 status:HealthStatus.ServingStatus, 2 message:string, 3 is_raft_leader:bool, 4 raft_leader_address:string, 5 raft_term:uint64,
-		6 raft_last_applied:uint64, 7 current_active_locks:int32, 8 current_total_waiters:int32, 9 uptime:Duration, 10 last_health_check_at:Timestamp`,
+		6 raft_last_applied:uint64, 7 current_active_locks:int32, 8 current_total_waiters:int32, 9 uptime:Duration, 10 last_health_check_at:Timestamp, 100 conditions:Conditions`,
 	"ErrorDetail": `1 code:ErrorCode, 2 message:string, 3 details:map<string, string>`,
 }
 

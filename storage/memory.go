@@ -2,7 +2,6 @@ package storage
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -10,11 +9,13 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/raftlock/raftlock/internal/base/errtext"
 )
 
 var (
-	errStorageClosed    = errors.New("raftlock: storage is closed, or was opened again")
-	errStorageNotLoaded = errors.New("raftlock: storage is not loaded, or loaded twice")
+	errStorageClosed    = errtext.New("storage is closed, or was opened again")
+	errStorageNotLoaded = errtext.New("storage is not loaded, or loaded twice")
 )
 
 // MemoryStorage is an in-memory [Storage] for tests. It is a handle to a simulated disk. The disk
@@ -135,16 +136,16 @@ func (m *MemoryStorage) SaveIdentity(id Identity) error {
 	return m.held(func(d *memoryDisk) error {
 		switch {
 		case len(d.kept) == 0 && (len(id.Members) > 0 || id.Joined):
-			return errors.New("raftlock: save identity: members are set by Bootstrap and Join")
+			return errtext.New("save identity: members are set by Bootstrap and Join")
 		case len(d.kept) > 0 && len(id.Members) == 0:
 			if err := d.unform(id); err != nil {
-				return fmt.Errorf("raftlock: save identity: %w", err)
+				return errtext.Errorf("save identity: %w", err)
 			}
 		case len(d.kept) > 0:
 			want := *cloneIdentity(*d.identity)
 			want.Started, want.Forgotten = id.Started, id.Forgotten
 			if !sameIdentity(want, id) {
-				return errors.New("raftlock: save identity: once Members is set, only the fields Started and Forgotten may change")
+				return errtext.New("save identity: once Members is set, only the fields Started and Forgotten may change")
 			}
 		}
 		d.identity = cloneIdentity(id)
@@ -167,10 +168,10 @@ func (d *memoryDisk) unform(id Identity) error {
 func (m *MemoryStorage) Bootstrap(id Identity) error {
 	return m.held(func(d *memoryDisk) error {
 		if id.Joined {
-			return errors.New("raftlock: bootstrap: an identity that joined")
+			return errtext.New("bootstrap: an identity that joined")
 		}
 		if err := d.begin(id); err != nil {
-			return fmt.Errorf("raftlock: bootstrap: %w", err)
+			return errtext.Errorf("bootstrap: %w", err)
 		}
 		first := AfterBootstrap(*d.identity)
 		d.kept, d.hard = []*raftpb.SnapshotMetadata{first.Snapshot}, cloneHardState(first.Hard)
@@ -183,10 +184,10 @@ func (m *MemoryStorage) Bootstrap(id Identity) error {
 func (m *MemoryStorage) Join(id Identity) error {
 	return m.held(func(d *memoryDisk) error {
 		if !id.Joined {
-			return errors.New("raftlock: join: an identity that did not join")
+			return errtext.New("join: an identity that did not join")
 		}
 		if err := d.begin(id); err != nil {
-			return fmt.Errorf("raftlock: join: %w", err)
+			return errtext.Errorf("join: %w", err)
 		}
 		d.kept = []*raftpb.SnapshotMetadata{AfterJoin()}
 		return nil
@@ -227,7 +228,7 @@ func (m *MemoryStorage) Append(hard *raftpb.HardState, entries []*raftpb.Entry) 
 			return nil
 		}
 		if len(d.kept) == 0 {
-			return errors.New("raftlock: append: the log is not initialized")
+			return errtext.New("append: the log is not initialized")
 		}
 		return d.append(hard, entries)
 	})
@@ -249,14 +250,14 @@ func (d *memoryDisk) append(hard *raftpb.HardState, entries []*raftpb.Entry) err
 			term = log[len(log)-1].GetTerm()
 		}
 		if base == 0 || e.GetIndex() != last+1 || e.GetTerm() < term || e.GetTerm() > hard.GetTerm() {
-			return fmt.Errorf("raftlock: append: entry %d (term %d) cannot follow entry %d (term %d); the current term is %d, and the commit index is %d",
+			return errtext.Errorf("append: entry %d (term %d) cannot follow entry %d (term %d); the current term is %d, and the commit index is %d",
 				e.GetIndex(), e.GetTerm(), last, term, hard.GetTerm(), d.hard.GetCommit())
 		}
 		log = append(log, e)
 	}
 	last := base + uint64(len(log))
 	if hard.GetTerm() < d.hard.GetTerm() || hard.GetCommit() < d.hard.GetCommit() || hard.GetCommit() > last {
-		return fmt.Errorf("raftlock: append: state of term %d that commits %d, after term %d and %d; the last entry is %d",
+		return errtext.Errorf("append: state of term %d that commits %d, after term %d and %d; the last entry is %d",
 			hard.GetTerm(), hard.GetCommit(), d.hard.GetTerm(), d.hard.GetCommit(), last)
 	}
 	if len(entries) > 0 || hard.GetTerm() != d.hard.GetTerm() || hard.GetVote() != d.hard.GetVote() {

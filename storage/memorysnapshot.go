@@ -3,7 +3,6 @@ package storage
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -12,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
@@ -29,7 +29,7 @@ func (m *MemoryStorage) CreateSnapshot(meta *raftpb.SnapshotMetadata) (SnapshotS
 	sink := &memorySink{hold: m, meta: proto.CloneOf(meta)}
 	return sink, m.held(func(d *memoryDisk) error {
 		if len(d.kept) == 0 || meta.GetIndex() <= snapshot.FirstIndex || meta.GetTerm() == 0 || meta.GetConfState() == nil {
-			return fmt.Errorf("raftlock: create snapshot: the log is not initialized, or the metadata is invalid: {%v}", meta)
+			return errtext.Errorf("create snapshot: the log is not initialized, or the metadata is invalid: {%v}", meta)
 		}
 		return nil
 	})
@@ -39,14 +39,14 @@ func (m *MemoryStorage) CreateSnapshot(meta *raftpb.SnapshotMetadata) (SnapshotS
 func (m *MemoryStorage) SaveSnapshot(meta *raftpb.SnapshotMetadata) error {
 	return m.held(func(d *memoryDisk) error {
 		if err := d.committed(meta); err != nil {
-			return fmt.Errorf("raftlock: save snapshot: %w", err)
+			return errtext.Errorf("save snapshot: %w", err)
 		}
 		if meta.GetIndex() <= d.newest().GetIndex() {
 			d.dropFiles(0)
 			return nil
 		}
 		if !d.hasEntry(meta) {
-			return fmt.Errorf("raftlock: save snapshot: no entry %d of term %d", meta.GetIndex(), meta.GetTerm())
+			return errtext.Errorf("save snapshot: no entry %d of term %d", meta.GetIndex(), meta.GetTerm())
 		}
 		d.hard.Commit = new(max(d.hard.GetCommit(), meta.GetIndex()))
 		d.synced = max(d.synced, meta.GetIndex())
@@ -59,7 +59,7 @@ func (m *MemoryStorage) SaveSnapshot(meta *raftpb.SnapshotMetadata) error {
 func (m *MemoryStorage) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb.HardState) error {
 	return m.held(func(d *memoryDisk) error {
 		if err := d.committed(meta); err != nil {
-			return fmt.Errorf("raftlock: install snapshot: %w", err)
+			return errtext.Errorf("install snapshot: %w", err)
 		}
 		has := d.hasEntry(meta)
 		last := meta.GetIndex()
@@ -68,9 +68,9 @@ func (m *MemoryStorage) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raf
 		}
 		switch {
 		case meta.GetIndex() <= max(d.hard.GetCommit(), d.newest().GetIndex()):
-			return fmt.Errorf("raftlock: install snapshot: index %d is committed here", meta.GetIndex())
+			return errtext.Errorf("install snapshot: index %d is committed here", meta.GetIndex())
 		case hard.GetTerm() < max(d.hard.GetTerm(), meta.GetTerm()) || hard.GetCommit() < meta.GetIndex() || hard.GetCommit() > last:
-			return fmt.Errorf("raftlock: install snapshot: state of term %d that commits %d, after term %d; the last entry is %d",
+			return errtext.Errorf("install snapshot: state of term %d that commits %d, after term %d; the last entry is %d",
 				hard.GetTerm(), hard.GetCommit(), d.hard.GetTerm(), last)
 		}
 		d.hard, d.synced = cloneHardState(hard), hard.GetCommit()
@@ -88,7 +88,7 @@ func (m *MemoryStorage) OpenSnapshot(index uint64) (SnapshotFile, error) {
 	err := m.held(func(d *memoryDisk) error {
 		file, ok := d.files[index]
 		if !ok {
-			return fmt.Errorf("raftlock: open snapshot %d: %w", index, fs.ErrNotExist)
+			return errtext.Errorf("open snapshot %d: %w", index, fs.ErrNotExist)
 		}
 		found.Reader = bytes.NewReader(file.bytes)
 		return nil
@@ -153,7 +153,7 @@ type memorySink struct {
 	ended bool
 }
 
-var errSinkEnded = errors.New("raftlock: snapshot is committed or discarded")
+var errSinkEnded = errtext.New("snapshot is committed or discarded")
 
 func (s *memorySink) Write(p []byte) (int, error) {
 	if s.ended {

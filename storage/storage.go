@@ -2,13 +2,13 @@ package storage
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 )
 
@@ -170,11 +170,11 @@ func AfterBootstrap(id Identity) Recovered {
 // ErrCorrupt is wrapped in the error of raftlock.Open if a file in the data directory is damaged,
 // other than by a torn last write after a crash. The message names the file and offset, and says
 // what to do. The directory is left unchanged.
-var ErrCorrupt = errors.New("raftlock: data directory is corrupt")
+var ErrCorrupt = errtext.New("data directory is corrupt")
 
 // ErrLocked is wrapped in the error of raftlock.Open if the data directory is in use by another
 // process, or by another member in this process.
-var ErrLocked = errors.New("raftlock: data directory is in use")
+var ErrLocked = errtext.New("data directory is in use")
 
 // CheckSnapshot reads a snapshot from r until EOF, verifies all its checksums, and returns its
 // index, term and raft members. It buffers at most a megabyte, and is meant for implementations of

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
@@ -189,9 +190,8 @@ func (v *memberView) fill(status *client.ClusterStatus) {
 		if !v.Serving {
 			v.Problem = health.Message
 		} else {
-			var message string
-			message, v.mandate = verdict.CutMandate(health.Message)
-			_, v.Warning, _ = strings.Cut(message, "; ")
+			v.mandate = statustext.Mandate(verdict.HealthConditions(health).MandateLeft) // that is no warning
+			_, v.Warning, _ = strings.Cut(strings.Replace(health.Message, v.mandate, "", 1), "; ")
 		}
 	}
 }

@@ -43,6 +43,8 @@ type clusterView struct {
 	FailureTolerance int            `json:"failure_tolerance"`
 	Problems         []string       `json:"problems,omitempty"`
 	Instances        []instanceView `json:"instances,omitempty"`
+
+	arbiterFails bool
 }
 
 type instanceView struct {
@@ -124,6 +126,7 @@ func viewOf(judged *verdict.Verdict) clusterView {
 	for _, p := range judged.Problems {
 		v.Problems = append(v.Problems, p.Text)
 	}
+	v.arbiterFails = judged.ArbiterFails
 	if judged.Unknown != "" {
 		v.Problems = append(v.Problems, judged.Unknown)
 	}
@@ -144,7 +147,7 @@ func (v *clusterView) print(out io.Writer) error {
 		lines = append(lines, "PROBLEM: "+view.Harmless(autopilot.Reword(problem)))
 	}
 	switch {
-	case v.Leader == "" && slices.ContainsFunc(rows, func(row []string) bool { return strings.Contains(row[3], autopilot.ArbiterFailsText) }):
+	case v.Leader == "" && v.arbiterFails:
 		lines = append(lines, "", arbiterAdvice)
 	case v.Leader == "" && v.Voters > 0:
 		lines = append(lines, "", quorumAdvice)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/mutex"
@@ -21,7 +22,7 @@ func TestParsedTextsNeverChange(t *testing.T) {
 	}
 	code := func(c pb.ErrorCode) string { return client.ErrorFromCode(c).Error() }
 	for _, text := range [][2]string{
-		{autopilot.TwoClustersText, "the addresses behind Join lead to two clusters"},
+		{statustext.TwoClusters, "the addresses behind Join lead to two clusters"},
 		{note(autopilot.NoSuccessor, ""), "a change of the voters is waiting: no instance is free to become a voter: start one"},
 		{note(autopilot.NoReport, "n1"), "a change of the voters is waiting: n1 has not reported: it may run without Join"},
 		{failure.NotProposed.Message, "the leader did not propose the call in time"},

@@ -12,8 +12,8 @@ import (
 
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/metrics"
@@ -59,7 +59,7 @@ type arbiterLog struct {
 
 func (a *arbitration) noteOutcome(err error) {
 	if err != nil {
-		err = errors.New(autopilot.ArbiterFailsText + input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
+		err = errors.New(statustext.ArbiterFails + input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
 	}
 	a.update(func(k *knowledge) {
 		if k.arbiter.failure == nil {
@@ -216,15 +216,25 @@ func (in *Instance) arbiterHealth(k *knowledge) string {
 	return cmp.Or(in.problem(k), in.awaitsArbiter(k))
 }
 
+// arbiterNote says why the instance cannot use its arbiter, or is "".
+func (in *Instance) arbiterNote(k *knowledge) string {
+	err := in.arbiterFailure(k)
+	switch {
+	case err == nil:
+		return ""
+	case k.seat != nil && in.hasLeader(k):
+		return fmt.Sprintf("%v; this member can lead for another %v", err, in.mandateLeft(k).Round(time.Second))
+	}
+	return err.Error()
+}
+
 // arbiterNotes are the warnings of an instance that has a leader.
 func (in *Instance) arbiterNotes(k *knowledge) (notes []string) {
 	if in.cfg.Arbiter == nil {
 		return nil
 	}
-	if err := in.arbiterFailure(k); err != nil && k.seat != nil {
-		notes = append(notes, fmt.Sprintf("%v; this member can lead for another %v", err, in.mandateLeft(k).Round(time.Second)))
-	} else if err != nil {
-		notes = append(notes, err.Error())
+	if note := in.arbiterNote(k); note != "" {
+		notes = append(notes, note)
 	}
 	if k.view.LeaderName != k.Name {
 		return notes

@@ -2,9 +2,11 @@ package instance
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 )
@@ -41,7 +43,12 @@ func (in *Instance) judgeAnswers() {
 	var err error
 	in.update(func(k *knowledge) {
 		answers, _ := in.listedAnswers(&autopilot.Report{Address: k.Address, Cluster: k.Cluster})
-		k.unreached = autopilot.Unanswered(answers)
+		k.unreached, k.handshake = autopilot.Unanswered(answers), nil
+		for _, a := range answers {
+			if failure, ok := errors.AsType[*certs.HandshakeError](a.Err); ok {
+				k.handshake = failure
+			}
+		}
 		if err, k.conflict = autopilot.TwoClusters(answers), ""; err != nil {
 			k.conflict = err.Error()
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/adapter/tunnel"
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/errtext"
@@ -166,12 +167,13 @@ type knowledge struct {
 	newUntil      time.Time // see holdsRolloutBack
 	uniqueSince   time.Time // when unique was closed
 	clientAddress string
-	located       bool     // Relocate was sure
-	lookedUp      bool     // the first look-up is over
-	listed        []string // by the last look-up
-	conflict      string   // the text of autopilot.TwoClusters
-	obstacle      string   // to a founding
-	unreached     error    // why addresses behind Join do not answer
+	located       bool                  // Relocate was sure
+	lookedUp      bool                  // the first look-up is over
+	listed        []string              // by the last look-up
+	conflict      string                // the text of autopilot.TwoClusters
+	obstacle      string                // to a founding
+	unreached     error                 // why addresses behind Join do not answer
+	handshake     *certs.HandshakeError // if that is one of the reasons
 	arbiter       arbiterState
 }
 

@@ -11,7 +11,9 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/metrics"
@@ -51,6 +53,7 @@ func (in *Instance) clusterProblem(k *knowledge) string {
 	if k.unreached != nil {
 		unreached = k.unreached.Error()
 	}
+	waitsForArbiter := in.cfg.Arbiter != nil && k.handshake == nil
 	switch {
 	case in.life.Ctx.Err() != nil:
 		return "this instance has ended"
@@ -60,14 +63,14 @@ func (in *Instance) clusterProblem(k *knowledge) string {
 		return ""
 	case k.conflict != "":
 		return k.conflict
-	case k.arbiter.failure != nil, in.cfg.Arbiter != nil && k.arbiter.known == nil && !strings.Contains(unreached, "tls: "):
+	case k.arbiter.failure != nil, waitsForArbiter && k.arbiter.known == nil:
 		return in.arbiterProblem(k)
-	case in.cfg.Arbiter != nil && !strings.Contains(unreached, "tls: "):
+	case waitsForArbiter:
 		return in.arbiterProblem(k) + because(unreached)
 	case k.Recovery.Stopped:
 		return "a recovery has begun: if it was interrupted, run `raftlock recover --live` again"
-	case strings.Contains(unreached, "tls: "): // gRPC keeps only the text of a handshake's error
-		return "TLS with other instances fails" + because(unreached) + tlsAdvice(unreached)
+	case k.handshake != nil:
+		return "TLS with other instances fails" + because(unreached) + tlsAdvice(k.handshake)
 	case k.KnowsCluster:
 		return "no leader" + because(unreached) + ": restart voters to restore the quorum" + in.startOrder() + "; if they are permanently lost, run `raftlock recover --live`"
 	case in.cfg.InitPause > 0:
@@ -84,9 +87,9 @@ func (in *Instance) inboundAdvice(k *knowledge) string {
 	return fmt.Sprintf(" (if that lasts, check that the others reach it at %s, or set AdvertisePeer)", k.Address)
 }
 
-// tlsAdvice is the cure for a failed handshake, unless its text has one from certs.Source.Explain.
-func tlsAdvice(failure string) string {
-	if strings.Contains(failure, " both sides ") {
+// tlsAdvice is the cure for a failed handshake, unless the error names one.
+func tlsAdvice(failure *certs.HandshakeError) string {
+	if failure.HasCure {
 		return ""
 	}
 	return ": give all instances the same secret, or certificates of one CA"
@@ -118,10 +121,10 @@ func (in *Instance) notes() (notes []string) {
 		notes = append(notes, shared)
 	}
 	if k.view.Voters() < autopilot.MinVoters && !in.isPaired(&k) {
-		notes = append(notes, "with fewer than three voters, the cluster survives no failure")
+		notes = append(notes, statustext.FewVoters+", the cluster survives no failure")
 	}
 	notes = append(notes, in.arbiterNotes(&k)...)
-	if k.view.LeaderName != k.Name && !in.isLeader() { // a new leader still has the view of the last one
+	if !in.speaksForLeader(&k) {
 		return notes
 	}
 	notes = append(notes, changeNotes(&k.view)...)
@@ -143,10 +146,8 @@ func (in *Instance) annotate(health *client.HealthStatus) {
 	if health == nil {
 		return
 	}
-	k := in.currentState()
-	if left := in.mandateLeft(&k); left > 0 {
-		health.Message += fmt.Sprintf("; the arbiter's mandate lasts another %v", left.Round(time.Second))
-	}
+	health.Conditions = new(in.conditions())
+	health.Message += statustext.Mandate(health.Conditions.MandateLeft)
 	health.Message = strings.Join(append([]string{health.Message}, in.notes()...), "; ")
 }
 
@@ -171,7 +172,7 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 		s.in.annotate(health)
 		return health, nil
 	}
-	health.Status = client.HealthStatusNotServing
+	health.Status, health.Conditions = client.HealthStatusNotServing, new(s.in.conditions())
 	health.Message = cmp.Or(why, "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique")+s.in.inboundAdvice(&k))
 	return health, s.in.unavailable("Health", health.Message)
 }
@@ -207,7 +208,7 @@ func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bo
 		status.RaftStatus.LeaderID = k.view.LeaderName
 	}
 	if withMembers {
-		status.Members = []*client.MemberStatus{{Name: k.Name, Role: role, Answers: true, Problem: s.in.problem(k), Version: buildinfo.Version()}}
+		status.Members = []*client.MemberStatus{{Name: k.Name, Role: role, Answers: true, Problem: s.in.problem(k), Version: buildinfo.Version(), Conditions: new(s.in.conditions())}}
 		others, counts := s.askVoter(ctx)
 		status.Members, status.LockStats = append(status.Members, others...), counts
 		slices.SortFunc(status.Members, compareNames)

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/peers"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
@@ -43,6 +44,9 @@ func (t *nodeTransport) Attach(to *loop.Loop, start *bootstrap.Bootstrap) {
 }
 
 func (t *nodeTransport) AddressOf(name string) string { return t.in.addressOf(name) }
+
+// Conditions are for the node's report about itself.
+func (t *nodeTransport) Conditions() client.Conditions { return t.in.conditions() }
 
 // BadAddress makes Node.AddMember refuse all: the leader would undo the change.
 func (*nodeTransport) BadAddress(string) string {

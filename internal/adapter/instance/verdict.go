@@ -11,7 +11,7 @@ import (
 
 // judge goes by the leader's view, so that metrics cost no question to the other instances.
 func (in *Instance) judge(k *knowledge) verdict.Verdict {
-	status := &client.ClusterStatus{RaftStatus: &client.RaftStatus{NodeID: k.Name}, Health: &client.HealthStatus{Message: in.twoClusters(k)}}
+	status := &client.ClusterStatus{RaftStatus: &client.RaftStatus{NodeID: k.Name}, Health: &client.HealthStatus{Conditions: &client.Conditions{TwoClusters: in.twoClusters(k)}}}
 	if !in.hasLeader(k) {
 		return verdict.Judge(verdict.Witness{Status: status})
 	}
@@ -25,6 +25,21 @@ func (in *Instance) judge(k *knowledge) verdict.Verdict {
 		status.Members = append(status.Members, m)
 	}
 	return verdict.Judge(verdict.Witness{Status: status})
+}
+
+// conditions are the notes that programs act on.
+func (in *Instance) conditions() client.Conditions {
+	k := in.currentState()
+	c := client.Conditions{TwoClusters: in.twoClusters(&k), ArbiterFailure: in.arbiterNote(&k), MandateLeft: in.mandateLeft(&k), Paired: in.isPaired(&k)}
+	if change := awaitedChange(&k.view); change.Action != autopilot.None && in.speaksForLeader(&k) {
+		c.PendingChange = change.Note()
+	}
+	return c
+}
+
+// speaksForLeader reports whether this instance tells of the leader's plans. A new leader still has the view of the last one.
+func (in *Instance) speaksForLeader(k *knowledge) bool {
+	return in.hasLeader(k) && (k.view.LeaderName == k.Name || in.isLeader())
 }
 
 // awaitedChange is what keeps the voters of a view from being final. Its Action is None if nothing does.

@@ -30,28 +30,45 @@ func (s *Source) Failures() uint64 {
 	return s.failures.Load()
 }
 
-// The cures for a failed handshake. Logs show only the innermost error of a chain, and a second %w ends the chain.
+// The cures for a failed handshake.
 var (
 	// ErrOneSided is for a handshake between a side with TLS and one without.
 	ErrOneSided  = errors.New("give both sides the same secret or TLS settings")
 	errUntrusted = errors.New("check that both sides have a certificate from a CA that the other trusts")
 )
 
-// Explain adds advice to the error of a handshake, if only one side uses TLS, or if one side has
-// refused the other's certificate.
+// HandshakeError is a handshake that TLS itself has refused, as opposed to a broken connection.
+type HandshakeError struct {
+	error
+	// HasCure reports whether the text says what to do.
+	HasCure bool
+}
+
+// Is keeps the cause visible to errors.Is. There is no Unwrap, because logs show only the innermost error of a chain.
+func (e *HandshakeError) Is(target error) bool { return errors.Is(e.error, target) }
+
+// As does the same for errors.As.
+func (e *HandshakeError) As(target any) bool { return errors.As(e.error, target) }
+
+// Explain turns the error of a refused handshake into a *HandshakeError. It adds advice if only one
+// side uses TLS, or if one side does not trust the other's certificate.
 func (s *Source) Explain(err error) error {
-	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
-		return fmt.Errorf("%w; %w", err, ErrOneSided)
-	}
-	_, refuses := errors.AsType[x509.UnknownAuthorityError](err)
+	_, plain := errors.AsType[tls.RecordHeaderError](err)
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
+	_, invalid := errors.AsType[*tls.CertificateVerificationError](err)
 	op, ok := errors.AsType[*net.OpError](err)
-	if !refuses && (!ok || op.Op != "remote error") {
-		return err
+	refusedByPeer := ok && op.Op == "remote error"
+	switch {
+	case plain:
+		return &HandshakeError{fmt.Errorf("%w; %w", err, ErrOneSided), true}
+	case (untrusted || refusedByPeer) && s.base.ServerName == secret.InstanceName:
+		return &HandshakeError{fmt.Errorf("check that both sides have the same secret: %w", err), true}
+	case untrusted || refusedByPeer:
+		return &HandshakeError{fmt.Errorf("%w; %w", err, errUntrusted), true}
+	case invalid:
+		return &HandshakeError{err, false}
 	}
-	if s.base.ServerName == secret.InstanceName {
-		return fmt.Errorf("check that both sides have the same secret: %v", err) // not %w: logs show only the innermost error
-	}
-	return fmt.Errorf("%w; %w", err, errUntrusted)
+	return err
 }
 
 // reloading takes the configuration from its source at each handshake.

@@ -1,59 +1,61 @@
-// Package errtext removes what wrapping has repeated in the text of an error.
+// Package errtext has the errors that begin with the library's name, and keeps that name out of the middle of a message.
 package errtext
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
-// Prefix begins the text of the library's exported errors.
+// Prefix begins the text of an Error.
 const Prefix = "raftlock: "
 
-// Tidy returns err with Prefix only at its start, and without the words of a layer that the next
-// one repeats. The result wraps err, or is err if there is nothing to remove. Call it where an
-// error leaves the library.
+// Error is an error of the library.
+type Error struct {
+	text  string // without Prefix
+	cause error
+}
+
+func (e *Error) Error() string { return Prefix + e.text }
+func (e *Error) Unwrap() error { return e.cause }
+
+// New is errors.New for an Error.
+func New(text string) error { return &Error{text: text} }
+
+// Errorf is fmt.Errorf for an Error.
+func Errorf(format string, args ...any) error {
+	cause := fmt.Errorf(format, args...)
+	return &Error{Bare(cause), cause}
+}
+
+// Tidy moves the Prefix of each Error that err wraps to the start of the text. The result wraps err,
+// or is err if there is nothing to move. Call it where an error leaves the library.
 func Tidy(err error) error {
 	if err == nil {
 		return nil
 	}
-	text := bare(err)
-	if text == strings.TrimPrefix(err.Error(), Prefix) {
+	text := Bare(err)
+	if text == err.Error() || Prefix+text == err.Error() {
 		return err
 	}
-	return tidied{Prefix + text, err}
+	return &Error{text, err}
 }
 
-// bare follows the wrapped errors, and does not search the text: a path may end in "raftlock", too.
-func bare(err error) string {
-	text := err.Error()
-	for _, inner := range wrapped(err) {
-		if inner == nil {
-			continue
-		}
-		before, after, found := strings.Cut(text, inner.Error())
-		if !found {
-			continue
-		}
-		short := bare(inner)
-		if strings.HasSuffix(before, ": ") && strings.HasPrefix(short, before) {
-			before = ""
-		}
-		text = before + short + after
-	}
-	return strings.TrimPrefix(text, Prefix)
-}
-
-func wrapped(err error) []error {
+// Bare is the text of err without the Prefix of any Error in it.
+func Bare(err error) string {
+	var wrapped []error
 	switch e := err.(type) {
+	case *Error:
+		return e.text
 	case interface{ Unwrap() error }:
-		return []error{e.Unwrap()}
+		wrapped = []error{e.Unwrap()}
 	case interface{ Unwrap() []error }:
-		return e.Unwrap()
+		wrapped = e.Unwrap()
 	}
-	return nil
+	text := err.Error()
+	for _, inner := range wrapped {
+		if inner != nil {
+			text = strings.Replace(text, inner.Error(), Bare(inner), 1)
+		}
+	}
+	return text
 }
-
-type tidied struct {
-	text string
-	err  error
-}
-
-func (e tidied) Error() string { return e.text }
-func (e tidied) Unwrap() error { return e.err }

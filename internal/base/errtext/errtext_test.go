@@ -7,7 +7,7 @@ import (
 )
 
 func TestTidy(t *testing.T) {
-	corrupt, full := errors.New("raftlock: corrupt"), errors.New("disk full")
+	corrupt, full := New("corrupt"), errors.New("disk full")
 	wrap := func(words string, err error) error { return fmt.Errorf("%s: %w", words, err) }
 	for _, tt := range []struct {
 		err  error
@@ -15,9 +15,9 @@ func TestTidy(t *testing.T) {
 	}{
 		{corrupt, "raftlock: corrupt"},
 		{wrap("load", corrupt), "raftlock: load: corrupt"},
-		{fmt.Errorf("%w: file: %w", corrupt, errors.New("raftlock: malformed")), "raftlock: corrupt: file: malformed"},
-		{wrap("save", wrap("save", full)), "raftlock: save: disk full"},
-		{wrap("save", wrap("raftlock: save", full)), "raftlock: save: disk full"},
+		{fmt.Errorf("%w: file: %w", corrupt, New("malformed")), "raftlock: corrupt: file: malformed"},
+		{wrap("start", Errorf("save: %w", corrupt)), "raftlock: start: save: corrupt"},
+		{wrap("raftlock", full), "raftlock: disk full"},
 		{wrap("load", Tidy(wrap("read", corrupt))), "raftlock: load: read: corrupt"},
 		{wrap("open /var/lib/raftlock", full), "open /var/lib/raftlock: disk full"},
 	} {

@@ -11,10 +11,11 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/errtext"
 )
 
 // ErrClosed is why a member ends that was closed.
-var ErrClosed = errors.New("raftlock: member is closed")
+var ErrClosed = errtext.New("member is closed")
 
 // ErrPanicked is in the error of a member that has ended by a panic.
 var ErrPanicked = errors.New("member panicked")

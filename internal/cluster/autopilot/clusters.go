@@ -3,6 +3,8 @@ package autopilot
 import (
 	"errors"
 	"fmt"
+
+	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 // ForeignError is the answer of an instance that belongs to another cluster than its asker.
@@ -21,10 +23,6 @@ func (a *Answer) NamedCluster() uint64 {
 	return a.Report.Cluster
 }
 
-// TwoClustersText begins the error of TwoClusters. Package verdict looks for it in the
-// status of instances, also of other builds, so do not change it.
-const TwoClustersText = "the addresses behind Join lead to two clusters"
-
 // TwoClusters returns an error if the answers name more than one cluster.
 func TwoClusters(answers []Answer) error {
 	var first *Answer
@@ -34,7 +32,7 @@ func TwoClusters(answers []Answer) error {
 		case first == nil:
 			first = a
 		case a.NamedCluster() != first.NamedCluster():
-			return fmt.Errorf(TwoClustersText+": %s has %016x, and %s has %016x; stop all instances of the one whose tokens are lower",
+			return fmt.Errorf(statustext.TwoClusters+": %s has %016x, and %s has %016x; stop all instances of the one whose tokens are lower",
 				first.Address, first.NamedCluster(), a.Address, a.NamedCluster())
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 // MinVoters is the fewest voters that survive a failure.
@@ -92,9 +94,9 @@ func (s Step) Why() string {
 	return strings.TrimSpace(s.About + " " + map[Reason]string{
 		TooFew: "the cluster has too few voters", TooMany: "is one voter too many", Closing: "is closing", Dead: "is dead",
 		DiskLost: "has lost its data", Zones: "shares its zone with another voter", Stalled: "has not caught up in time",
-		Silent: "is silent", CatchingUp: "is catching up", NoReport: "has not reported: it may run without Join",
+		Silent: "is silent", CatchingUp: "is catching up", NoReport: statustext.NoReport,
 		Resigned: "is closing, and its disk goes with it", Ephemeral: "has no lasting disk",
-		NoSuccessor: "no instance is free to become a voter: start one",
+		NoSuccessor: statustext.NoSuccessor,
 	}[s.Reason])
 }
 

@@ -495,7 +495,7 @@ func (a *Bootstrap) save(id storage.Identity, save func(storage.Identity) error)
 		id.Forgotten = nil // it stays in this cluster for good, and older builds refuse the field
 	}
 	if err := save(id); err != nil {
-		return fmt.Errorf("save identity: %w", err)
+		return fmt.Errorf("record the members: %w", err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -214,7 +214,7 @@ func identityFor(cfg *Config, found *storage.Identity, now *membership.Roster) (
 	if found == nil {
 		id := storage.Identity{Name: cfg.Name, ClusterName: cfg.ClusterName, Incarnation: RandomID()}
 		if err := cfg.Storage.SaveIdentity(id); err != nil {
-			return storage.Identity{}, fmt.Errorf("save identity: %w", err)
+			return storage.Identity{}, fmt.Errorf("record the members: %w", err)
 		}
 		return id, nil
 	}

@@ -353,7 +353,7 @@ func (l *Loop) takeSnapshot(s *replica.TakenSnapshot) {
 		}
 		l.appender.Do(func() error { // an error here is one of the log's disk, and ends the member
 			if err := s.Commit(l.cfg.Storage, l.log); err != nil {
-				return fmt.Errorf("save snapshot: %w (fix the disk, and restart the member with the same data directory)", err)
+				return fmt.Errorf("compact the log: %w (fix the disk, and restart the member with the same data directory)", err)
 			}
 			l.cfg.Recorder.SnapshotTaken(nil)
 			life.Logger.Info("snapshot taken", "index", s.Header.Index, "bytes", s.Size, "took", life.Clock.Now().Sub(begun))

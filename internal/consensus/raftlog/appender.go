@@ -118,13 +118,13 @@ func (a *Appender) install(m *raftpb.Message) error {
 	meta := m.GetSnapshot().GetMetadata()
 	hard := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: meta.Index}
 	if err := a.storage.InstallSnapshot(meta, hard); err != nil {
-		return fmt.Errorf("install snapshot: %w (fix the disk, and restart the member with the same data directory)", err)
+		return fmt.Errorf("take the leader's state: %w (fix the disk, and restart the member with the same data directory)", err)
 	}
 	if err := a.log.ApplySnapshot(m.GetSnapshot()); err != nil {
-		return fmt.Errorf("install snapshot: %w", err)
+		return fmt.Errorf("take the leader's state: %w", err)
 	}
 	if err := a.log.SetHardState(hard); err != nil {
-		return fmt.Errorf("install snapshot: %w", err)
+		return fmt.Errorf("take the leader's state: %w", err)
 	}
 	return a.write([]*raftpb.Message{m})
 }

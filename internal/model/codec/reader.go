@@ -5,14 +5,16 @@ import (
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/raftlock/raftlock/internal/base/errtext"
 )
 
 var (
 	// ErrUnknownFormat is in the error of a decoder that met what a newer build may have
 	// written. A member must not apply such an entry, or it would diverge from the others.
-	ErrUnknownFormat = errors.New("raftlock: written by a newer version")
+	ErrUnknownFormat = errtext.New("written by a newer version")
 	// ErrMalformed is in the error of a decoder that met what no build writes.
-	ErrMalformed = errors.New("raftlock: malformed bytes")
+	ErrMalformed = errtext.New("malformed bytes")
 )
 
 // Advise adds the cure to an error that wraps ErrUnknownFormat, and returns any other unchanged.

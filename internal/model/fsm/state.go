@@ -36,7 +36,7 @@ func (s *Loaded) Fits(cluster uint64, newest command.Format) error {
 func Load(disk storage.Storage, index uint64, table Machine) (*Loaded, error) {
 	file, err := disk.OpenSnapshot(index)
 	if err != nil {
-		return nil, fmt.Errorf("open snapshot: %w", err)
+		return nil, fmt.Errorf("read the lock table: %w", err)
 	}
 	defer func() { _ = file.Close() }() // it was only read
 	header, err := table.Restore(io.NewSectionReader(file, 0, file.Size()))
@@ -55,7 +55,7 @@ func Load(disk storage.Storage, index uint64, table Machine) (*Loaded, error) {
 func Receive(ctx context.Context, disk storage.Storage, meta *raftpb.SnapshotMetadata, table Machine, chunk func() ([]byte, error), fits func(*Loaded) error) (*Loaded, error) {
 	sink, err := disk.CreateSnapshot(meta)
 	if err != nil {
-		return nil, fmt.Errorf("create snapshot: %w", err)
+		return nil, fmt.Errorf("store the lock table: %w", err)
 	}
 	defer func() { _ = sink.Discard() }() // after Commit it does nothing; after an error that one matters
 	to := &countingWriter{ctx: ctx, sink: sink}
@@ -75,7 +75,7 @@ func Receive(ctx context.Context, disk storage.Storage, meta *raftpb.SnapshotMet
 		return nil, err
 	}
 	if err := sink.Commit(ctx); err != nil {
-		return nil, fmt.Errorf("commit snapshot: %w", err)
+		return nil, fmt.Errorf("store the lock table: %w", err)
 	}
 	return state, nil
 }
@@ -84,7 +84,7 @@ func Receive(ctx context.Context, disk storage.Storage, meta *raftpb.SnapshotMet
 func Save(ctx context.Context, to storage.Storage, h *snapshot.Header, view View) (size uint64, err error) {
 	sink, err := to.CreateSnapshot(h.Meta())
 	if err != nil {
-		return 0, fmt.Errorf("create snapshot: %w", err)
+		return 0, fmt.Errorf("store the lock table: %w", err)
 	}
 	defer func() { _ = sink.Discard() }() // after Commit it does nothing; after an error that one matters
 	count := &countingWriter{ctx: ctx, sink: sink}
@@ -92,7 +92,7 @@ func Save(ctx context.Context, to storage.Storage, h *snapshot.Header, view View
 		return 0, fmt.Errorf("write snapshot: %w", err)
 	}
 	if err := sink.Commit(ctx); err != nil {
-		return 0, fmt.Errorf("commit snapshot: %w", err)
+		return 0, fmt.Errorf("store the lock table: %w", err)
 	}
 	return count.bytes, nil
 }

@@ -1,15 +1,16 @@
 package membership
 
 import (
-	"errors"
 	"fmt"
+
+	"github.com/raftlock/raftlock/internal/base/errtext"
 )
 
 // The errors that end a member, or keep it from opening. Package raftlock explains them.
 var (
-	ErrDiskLost     = errors.New("raftlock: data directory is not the one this cluster knows")
-	ErrRemoved      = errors.New("raftlock: member was removed from the cluster")
-	ErrWrongCluster = errors.New("raftlock: configuration does not fit the cluster")
+	ErrDiskLost     = errtext.New("data directory is not the one this cluster knows")
+	ErrRemoved      = errtext.New("member was removed from the cluster")
+	ErrWrongCluster = errtext.New("configuration does not fit the cluster")
 )
 
 // ErrPlaceKept is ErrRemoved for a member whose name has a place: it was replaced, or the

@@ -2,10 +2,10 @@ package membership
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/model/codec"
 )
 
@@ -39,7 +39,7 @@ type Roster struct {
 func ValidNode(id uint64) bool { return id != 0 && id < 1<<64-2 }
 
 // errNoFit is in the error of a change that does not fit the members.
-var errNoFit = errors.New("raftlock: invalid membership change")
+var errNoFit = errtext.New("invalid membership change")
 
 func compareNames(r Member, name string) int { return cmp.Compare(r.Name, name) }
 

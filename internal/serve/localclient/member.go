@@ -40,6 +40,8 @@ type Config struct {
 	AskPeer func(ctx context.Context, name string) ([]byte, error)
 	// Warnings is raftlock.Config.Warnings. It may be nil.
 	Warnings func() []string
+	// Conditions is nil for a fixed member.
+	Conditions func() client.Conditions
 	// Suspects returns a warning about clients that should perhaps be members, or "". It may be nil.
 	Suspects func() string
 	Recorder *observe.Recorder

@@ -40,8 +40,19 @@ type report struct {
 	Lags map[string]uint64 `json:"lags,omitempty"`
 	// Diagnostics is monitor.Version, and 0 from a build without a monitor.
 	Diagnostics int `json:"diagnostics,omitempty"`
+	// Conditions is nil from a fixed member, and from a build without them.
+	Conditions *conditions `json:"conditions,omitempty"`
 
 	answered bool
+}
+
+// conditions is client.Conditions with the keys of its JSON.
+type conditions struct {
+	TwoClusters    string        `json:"two_clusters,omitempty"`
+	PendingChange  string        `json:"pending_change,omitempty"`
+	ArbiterFailure string        `json:"arbiter_failure,omitempty"`
+	MandateLeft    time.Duration `json:"mandate_left_ns,omitempty"`
+	Paired         bool          `json:"paired,omitempty"`
 }
 
 // survey is one round of reports.
@@ -71,6 +82,9 @@ func (m *Member) report() report {
 	}
 	if m.cfg.Warnings != nil {
 		own.Warnings = append(own.Warnings, m.cfg.Warnings()...)
+	}
+	if m.cfg.Conditions != nil {
+		own.Conditions = new(conditions(m.cfg.Conditions()))
 	}
 	own.Warnings = append(own.Warnings, m.suspects()...)
 	own.Disk, own.Version, own.Diagnostics = disk, buildinfo.Version(), monitor.Version
@@ -174,6 +188,9 @@ func (s *survey) statuses(self string) (list []*client.MemberStatus) {
 		status := &client.MemberStatus{
 			Name: member.Name, Role: r.Role, Answers: r.answered, Problem: r.Problem, Warnings: slices.Clone(r.Warnings),
 			DiskLatency: r.Disk, Version: r.Version,
+		}
+		if r.Conditions != nil {
+			status.Conditions = new(client.Conditions(*r.Conditions))
 		}
 		status.Lag, status.LagKnown = leader.Lags[member.Name]
 		list = append(list, status)

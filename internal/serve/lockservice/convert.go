@@ -151,9 +151,20 @@ func memberStatuses(members []*client.MemberStatus) (list []*pb.MemberStatus) {
 		list = append(list, &pb.MemberStatus{
 			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: m.Warnings,
 			LagKnown: m.LagKnown, Lag: m.Lag, DiskLatency: durationpb.New(m.DiskLatency), Version: m.Version,
+			Conditions: conditions(m.Conditions),
 		})
 	}
 	return list
+}
+
+func conditions(c *client.Conditions) *pb.Conditions {
+	if c == nil {
+		return nil
+	}
+	return &pb.Conditions{
+		TwoClusters: c.TwoClusters, PendingChange: c.PendingChange, ArbiterFailure: c.ArbiterFailure,
+		MandateLeft: durationpb.New(c.MandateLeft), Paired: c.Paired,
+	}
 }
 
 func raftStatus(r *client.RaftStatus) *pb.RaftStatus {
@@ -202,7 +213,7 @@ func health(h *client.HealthStatus) *pb.HealthStatus {
 		Status: servingStatus(h.Status), Message: h.Message, IsRaftLeader: h.IsRaftLeader,
 		RaftLeaderAddress: h.RaftLeaderAddress, RaftTerm: h.RaftTerm, RaftLastApplied: h.RaftLastApplied,
 		CurrentActiveLocks: h.CurrentActiveLocks, CurrentTotalWaiters: h.CurrentTotalWaiters,
-		Uptime: durationpb.New(h.Uptime), LastHealthCheckAt: wallTime(h.LastHealthCheckAt),
+		Uptime: durationpb.New(h.Uptime), LastHealthCheckAt: wallTime(h.LastHealthCheckAt), Conditions: conditions(h.Conditions),
 	}
 }
 

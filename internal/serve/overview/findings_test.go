@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/schedule"
@@ -149,7 +149,7 @@ func (n noting) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*c
 
 func TestViewHasTheVerdictOfTheCommand(t *testing.T) {
 	inScene(t, func(s scene) {
-		for note, want := range map[string]overview.Level{autopilot.TwoClustersText: overview.Down, autopilot.ChangeText + "n2 is closing": overview.Warning} {
+		for note, want := range map[string]overview.Level{statustext.TwoClusters: overview.Down, statustext.Change + "n2 is closing": overview.Warning} {
 			if v := overview.Read(s.Context(), noting{s.Client(), note}, ""); v.State != want || len(v.Findings) != 1 || !finds(v, note) {
 				s.Errorf("%s: %v; want %s: %s", v.State, v.Findings, want, note)
 			}

@@ -5,6 +5,5 @@
 //
 // A cluster is well only if the next voter may go: none is missing, and no change is under way.
 //
-// It reads a status as released builds send it. So it knows some of an instance's notes by their
-// beginnings: autopilot.TwoClustersText, autopilot.ChangeText, and those in arbiter.go.
+// It goes by client.Conditions. For a build that sends none, package statustext reads them from the texts.
 package verdict

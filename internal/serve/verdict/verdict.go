@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 )
 
 // The roles of client.MemberStatus that matter here.
@@ -31,6 +29,8 @@ type Verdict struct {
 	MandateLeft time.Duration
 	// Paired: there are two voters, and the arbiter lets either go on alone.
 	Paired bool
+	// ArbiterFails: an instance cannot use the arbiter.
+	ArbiterFails bool
 
 	Problems []Problem
 	// Warnings are the members' other notes, each after its member's name.
@@ -110,14 +110,18 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 	case m.Role == roleLearner:
 		v.add(false, "", "%s is catching up, and has no vote yet", m.Name)
 	}
+	c := memberConditions(m)
+	v.ArbiterFails = v.ArbiterFails || c.ArbiterFailure != ""
+	told := []string{c.TwoClusters, c.PendingChange} // secondCluster tells the first
+	if c.ArbiterFailure != "" && m.Problem == "" {
+		v.add(false, c.ArbiterFailure, "%s cannot use the arbiter", m.Name)
+		told = append(told, c.ArbiterFailure)
+	}
+	if c.PendingChange != "" {
+		v.add(false, "", "%s: %s", m.Name, c.PendingChange)
+	}
 	for _, note := range m.Warnings {
-		switch {
-		case strings.HasPrefix(note, autopilot.TwoClustersText): // secondCluster has told it
-		case strings.HasPrefix(note, autopilot.ArbiterFailsText) && m.Problem == "":
-			v.add(false, note, "%s cannot use the arbiter", m.Name)
-		case autopilot.TellsOfChange(note):
-			v.add(false, "", "%s: %s", m.Name, note)
-		default:
+		if !slices.Contains(told, note) {
 			v.Warnings = append(v.Warnings, m.Name+": "+note)
 		}
 	}

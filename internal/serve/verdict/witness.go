@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 )
 
 // Witness is what one instance says about its cluster.
@@ -92,16 +90,11 @@ func secondCluster(all []account) string {
 
 func (a *account) foundCluster() string {
 	for _, m := range a.members {
-		for _, note := range slices.Concat(m.Warnings, []string{m.Problem}) {
-			if strings.HasPrefix(note, autopilot.TwoClustersText) {
-				return note
-			}
+		if found := memberConditions(m).TwoClusters; found != "" {
+			return found
 		}
 	}
-	if i := strings.Index(a.health.Message, autopilot.TwoClustersText); i >= 0 { // a non-member has no warnings
-		return a.health.Message[i:]
-	}
-	return ""
+	return HealthConditions(a.health).TwoClusters
 }
 
 // contradiction also sees the halves of a mistaken recovery, which keep one ID. An election is not

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/errtext"
@@ -100,7 +99,7 @@ func Report(ctx context.Context, err error, path string, parsed bool, errOut io.
 
 // PrintError puts the program's name before an error. The library's errors have it already.
 func PrintError(to io.Writer, err error) {
-	fmt.Fprintf(to, "raftlock: %s\n", strings.TrimPrefix(errtext.Tidy(err).Error(), errtext.Prefix))
+	fmt.Fprintf(to, "raftlock: %s\n", errtext.Bare(err))
 }
 
 // Silent ends the program with code n and no message. It returns nil for 0.

@@ -3,8 +3,8 @@ package client_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -366,7 +366,9 @@ func TestHandleIsUsedByMany(t *testing.T) {
 		for i := range handles {
 			handles[i] = newHandle(t, c.Client(), "a")
 		}
-		var tokens sync.Map
+		var tokens sync.Map // and the handle that has had each
+		var acquires atomic.Int64
+		base := lastToken(t, c.Client())
 		var all sync.WaitGroup
 		for i := range 24 {
 			all.Go(func() {
@@ -374,9 +376,10 @@ func TestHandleIsUsedByMany(t *testing.T) {
 				for range 20 {
 					err := h.Acquire(t.Context(), time.Second, i%2 == 0)
 					if err == nil {
-						if lock := h.Lock(); lock != nil {
-							if _, twice := tokens.LoadOrStore(lock.Version, fmt.Sprint(i)); twice {
-								t.Errorf("token %d was acquired twice", lock.Version)
+						acquires.Add(1)
+						if lock := h.Lock(); lock != nil { // another goroutine may have released it, and acquired it again
+							if first, _ := tokens.LoadOrStore(lock.Version, i%len(handles)); first != i%len(handles) {
+								t.Errorf("two handles have token %d", lock.Version)
 							}
 						}
 						_ = h.Renew(t.Context(), time.Second) // it may be lost or released by now
@@ -396,7 +399,18 @@ func TestHandleIsUsedByMany(t *testing.T) {
 			}
 		}
 		isFree(t, c.Client(), "a")
+		if grants := lastToken(t, c.Client()) - base - 1; acquires.Load() > grants {
+			t.Errorf("%d acquires have succeeded with %d grants", acquires.Load(), grants)
+		}
 	})
+}
+
+// lastToken makes one more grant, and returns its token.
+func lastToken(t *testing.T, c client.Client) (last int64) {
+	if err := client.Do(t.Context(), c, "counter", func(_ context.Context, token int64) error { last = token; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	return last
 }
 
 // A TTL of zero is the cluster's default, also if the machine sleeps during the call.

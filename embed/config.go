@@ -58,8 +58,8 @@ type Config struct {
 
 	// Arbiter is a record in your database, through which the instances find each other, bootstrap
 	// their cluster, and recover it after any loss. Use [arbiter.OpenSQL], with the same record on all
-	// instances, or [arbiter.Kubernetes]. Lock calls do not go through the arbiter, but they stop if
-	// it is unavailable for longer than ArbiterGrace.
+	// instances, or [arbiter.Kubernetes]. Lock calls do not go through the arbiter, except for a lock's
+	// first use of a TTL above the default. They stop if it is unavailable for longer than ArbiterGrace.
 	//
 	// With an Arbiter, Ephemeral is implied, and Join and DataDir are optional. Without Join, so is
 	// Secret, if the arbiter is a SQL database. What this package says of Join then holds, too.

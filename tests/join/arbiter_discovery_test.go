@@ -65,13 +65,13 @@ func TestSurvivorTakesOverBeforeNewcomersThatCannotAskIt(t *testing.T) {
 	}
 }
 
-func TestOnlyInstanceStopsAndStartsAtOnceWithoutJoin(t *testing.T) {
+func TestOnlyInstanceStopsAtOnceWithoutJoin(t *testing.T) {
 	withoutJoin(t, 1, func(t *testing.T, s *site) {
 		begun := time.Now()
 		if s.Stop(s.Instances()...); time.Since(begun) > 500*time.Millisecond {
 			t.Errorf("it took %v to stop", time.Since(begun))
 		}
-		s.grantsWithin(2*time.Second, s.Start("").Client())
+		s.grantsWithin(8*time.Second, s.Start("").Client())
 	})
 }
 

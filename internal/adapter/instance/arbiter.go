@@ -243,6 +243,9 @@ func (a *arbitration) visitOnce() error {
 	restoresDeleted := k.seat != nil && read == nil && k.arbiter.known != nil
 	// An instance that turns the arbiter on must show that it can write, or its rollout must not go on.
 	firstContact, turningOff := !k.arbiter.proved, read != nil && !read.Off
+	// A newcomer would take a missing or closed record at once, while this cluster's leases may still run.
+	invitesNewcomer := read == nil || read.Closed.Node != 0 && m.Known.IsAfter(read)
+	guardsItsLeases := !ours && invitesNewcomer && k.seat != nil && !at.hasLeader && m.Known != nil && !m.Known.Off
 	cannotTurnOff := !ours && m.LeaderLacksArbiter && read != nil && k.seat == nil
 	switch {
 	case superseded:
@@ -251,6 +254,8 @@ func (a *arbitration) visitOnce() error {
 		return a.renew(k.seat, version, &next, at)
 	case ours && at.hasLeader && next.Off && (firstContact || turningOff):
 		return a.swap(a.life.Ctx, version, &next)
+	case guardsItsLeases:
+		return a.write(a.life.Ctx, version, new(mandate.Vacancy(read, m.Known)))
 	case cannotTurnOff:
 		return errors.New("the leader has no arbiter, but the record is of a later generation: if no other instances of this cluster run, delete the record")
 	}
@@ -265,8 +270,8 @@ func (a *arbitration) visitOnce() error {
 // replaceForeign replaces another cluster's record once it is clear that nobody renews it. Until then it returns refusal.
 func (a *arbitration) replaceForeign(f *mandate.Foreign, version string, at position, refusal error) error {
 	k := a.currentState()
-	// Such an instance may have joined a cluster that needs no mandates, so a takeover could be a second cluster.
-	neverHadItsRecord := k.KnowsCluster && k.Arbiter == 0
+	// A cluster that lacks the arbiter needs no mandates, so a takeover could be a second cluster.
+	mayLackArbiter := k.arbiter.metOneWithout && k.Arbiter == 0
 	switch {
 	case at.isLeader && k.arbiter.known != nil && f.IsUnattended(a.watch.Unchanged):
 		own, mayRepair := mandate.Renewable(nil, a.member(&k), mandate.Record{})
@@ -278,7 +283,7 @@ func (a *arbitration) replaceForeign(f *mandate.Foreign, version string, at posi
 			a.log.Warn("replaced a foreign record of the arbiter that nobody renewed; the database may have been refreshed from a copy", "reason", f.Cause)
 		}
 		return err
-	case at.hasLeader, neverHadItsRecord:
+	case at.hasLeader, mayLackArbiter:
 		return refusal
 	}
 	abandoned := f.AsAbandoned(k.arbiter.known, a.freshRecord(cmp.Or(k.Cluster, bootstrap.RandomID())))

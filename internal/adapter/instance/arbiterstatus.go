@@ -26,7 +26,9 @@ const takeoverNoted = time.Hour
 type arbiterState struct {
 	known    *mandate.Record // the newest that it has seen
 	lastRead *mandate.Record // or written
-	asked    bool            // its first read has ended
+	// metOneWithout: it has heard an instance that knows a cluster, and has no arbiter.
+	metOneWithout bool
+	asked         bool // its first read has ended
 	// proved: it has read the record, and written it if that is off. Until then it takes no seat.
 	proved     bool
 	unreadable bool // the last read has failed

@@ -40,6 +40,9 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message, dialled boo
 		return err
 	}
 	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
+	if from.KnowsCluster && from.Arbiter == 0 && from.RecordFormat == 0 {
+		k.arbiter.metOneWithout = true
+	}
 	if k.Cluster == 0 {
 		k.HeardOf = cmp.Or(k.HeardOf, from.Cluster, from.HeardOf)
 	}

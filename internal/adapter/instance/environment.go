@@ -2,7 +2,6 @@ package instance
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
@@ -13,8 +12,8 @@ import (
 // Its instances take the copied record over, which begins a generation. So the generation tells the two apart,
 // also when an instance of one gets an address that the other remembers.
 
-// errOtherGeneration is also the answer for a moment after a takeover, until both have read the record.
-var errOtherGeneration = errors.New("the two instances know different generations of the arbiter's record, so one may use a copy of the other's database")
+// An instance knows up to three generations. state.Generation is that of its seat. state.Confirmed is the newest
+// that is proved to be of its environment. The newest record that it has read may have a later one, which is not.
 
 // ownGeneration is the generation that this instance takes for its cluster's, or 0.
 func (in *Instance) ownGeneration(k *knowledge) int64 {
@@ -38,7 +37,7 @@ func (in *Instance) checkGeneration(k *knowledge, from *autopilot.Report) error 
 	if from.Generation > own && !in.hasLeader(k) {
 		in.askArbiter()
 	}
-	return errOtherGeneration
+	return autopilot.ErrOtherGeneration
 }
 
 // isUninvited reports whether a cluster has dialled a newcomer that has an arbiter. It may remember this address

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,13 +21,39 @@ import (
 // environment is a service's instances in one place, with their own database and their own name in DNS.
 type environment struct {
 	*site
-	database *arbitertest.Memory
-	listed   atomic.Pointer[[]string]
-	sign     mandate.Signer
+	database    *database
+	withoutJoin bool
+	listed      atomic.Pointer[[]string]
+	sign        mandate.Signer
+}
+
+// database fails at once while it is down.
+type database struct {
+	arbitertest.Memory
+	down atomic.Bool
+}
+
+func (d *database) Load(ctx context.Context) ([]byte, string, error) {
+	if d.down.Load() {
+		return nil, "", syscall.ECONNREFUSED
+	}
+	return d.Memory.Load(ctx)
+}
+
+func (d *database) dump() []byte {
+	synctest.Wait()
+	record, _, _ := d.Memory.Load(context.Background())
+	return record
+}
+
+func (e *environment) restore(dump []byte) {
+	synctest.Wait()
+	_, version, err := e.database.Memory.Load(e.tb.Context())
+	e.check(errors.Join(err, e.database.Swap(e.tb.Context(), version, dump)))
 }
 
 func (s *site) environment() *environment {
-	e := &environment{site: s, database: new(arbitertest.Memory)}
+	e := &environment{site: s, database: new(database)}
 	e.listed.Store(new([]string))
 	return e
 }
@@ -38,6 +65,9 @@ func (e *environment) start(hosts ...string) (all []*Instance) {
 			c.Arbiter, c.ArbiterGrace, c.Ephemeral, c.Sign = e.database, 20*time.Second, true, e.sign
 			c.Node.Limits.DefaultTTL = 5 * time.Second
 			c.Resolve = func(context.Context) ([]string, error) { return slices.Clone(*e.listed.Load()), nil }
+			if e.withoutJoin {
+				c.Resolve = nil
+			}
 		}))
 	}
 	return all
@@ -51,14 +81,7 @@ func (e *environment) kill(all ...*Instance) {
 	}
 }
 
-// refreshFrom restores a dump of the other database.
-func (e *environment) refreshFrom(other *environment) {
-	synctest.Wait()
-	dump, _, err := other.database.Load(e.tb.Context())
-	e.check(err)
-	_, version, err := e.database.Load(e.tb.Context())
-	e.check(errors.Join(err, e.database.Swap(e.tb.Context(), version, dump)))
-}
+func (e *environment) refreshFrom(other *environment) { e.restore(other.database.dump()) }
 
 // token takes and releases a lock, as soon as the instance serves.
 func (s *site) token(in *Instance, limit time.Duration) (token int64) {
@@ -221,5 +244,100 @@ func TestInstancesWithDifferentRecordsFormOneCluster(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		s.areApart(all)
+	})
+}
+
+func TestTwoDumpsAreNoRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		production, staging := s.environment(), s.environment()
+		staging.withoutJoin = true
+		p := production.start("p")
+		s.token(p[0], 20*time.Second)
+		staging.refreshFrom(production)
+		q := staging.start("s")
+		time.Sleep(13 * time.Second)
+		staging.refreshFrom(production)
+		s.areApart(p, q)
+	})
+}
+
+// The backup was made while the service was stopped. An instance starts before the running one has repaired the record.
+func TestRestoredClosedMarkGivesNoSecondHolder(t *testing.T) {
+	for _, withoutJoin := range []bool{false, true} {
+		for _, outage := range []time.Duration{0, 5 * time.Second, 21 * time.Second} {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t)
+				e := s.environment()
+				e.withoutJoin = withoutJoin
+				stopped := e.start("a")[0]
+				s.token(stopped, 20*time.Second)
+				stopped.Leave()
+				e.kill(stopped)
+				backup := e.database.dump()
+				running := e.start("b")[0]
+				s.token(running, 20*time.Second)
+				s.hold(running, "invoice")
+				time.Sleep(time.Second)
+				e.database.down.Store(outage > 0)
+				e.restore(backup)
+				newcomer := e.start("c")[0]
+				time.Sleep(outage)
+				e.database.down.Store(false)
+				s.token(newcomer, time.Minute)
+				if _, err := newcomer.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "invoice", ClientID: "second"}); !errors.Is(err, client.ErrLockHeld) {
+					t.Errorf("without Join: %v, outage of %v: %v", withoutJoin, outage, err)
+				}
+			})
+		}
+	}
+}
+
+func TestRestartAtTheSameAddressServesAtOnceWithoutJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		e := s.environment()
+		e.withoutJoin = true
+		for _, limit := range []time.Duration{20 * time.Second, time.Second} {
+			begun, in := time.Now(), e.start("a")[0]
+			if s.token(in, limit); time.Since(begun) > limit {
+				t.Errorf("it serves after %v", time.Since(begun))
+			}
+			in.Leave()
+			e.kill(in)
+		}
+	})
+}
+
+func TestNewcomerWaitsForAClusterWhoseDatabaseReturnsEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		e := s.environment()
+		e.withoutJoin = true
+		all := e.start("a", "b", "c")
+		s.areApart(all)
+		e.database.down.Store(true)
+		time.Sleep(25 * time.Second)
+		e.database.Delete()
+		e.database.down.Store(false)
+		s.areApart(append(all, e.start("d")...))
+	})
+}
+
+func TestRolloutDuringARefreshNeedsNoPerson(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		production, staging := s.environment(), s.environment()
+		production.sign = func([]byte) [][]byte { return [][]byte{[]byte("production")} }
+		s.token(production.start("p")[0], 20*time.Second)
+		old := staging.start("a")[0]
+		s.token(old, 20*time.Second)
+		staging.database.down.Store(true)
+		fresh := staging.start("b")[0]
+		time.Sleep(5 * time.Second)
+		staging.kill(old)
+		staging.refreshFrom(production)
+		staging.database.down.Store(false)
+		s.token(fresh, 45*time.Second)
 	})
 }

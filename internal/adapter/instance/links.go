@@ -134,7 +134,7 @@ func (in *Instance) talk(ctx context.Context, c *protocol.Conversation, question
 	}
 	err = in.hear(c.PeerStream, answer, true)
 	hasBegunAGeneration := question.Step != nil && question.Step.Kind == protocol.StepInstall
-	if hasBegunAGeneration && errors.Is(err, errOtherGeneration) {
+	if hasBegunAGeneration && errors.Is(err, autopilot.ErrOtherGeneration) {
 		err = nil
 	}
 	return answer, err

@@ -91,7 +91,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 }
 
 func (in *Instance) logRefusal(why error) {
-	if errors.Is(why, errOtherGeneration) { // no setting is wrong
+	if errors.Is(why, autopilot.ErrOtherGeneration) { // no setting is wrong
 		in.log.Debug("rejected another instance", "reason", why)
 		return
 	}
@@ -99,7 +99,7 @@ func (in *Instance) logRefusal(why error) {
 }
 
 func (in *Instance) refusal(why error) *protocol.Message {
-	m := &protocol.Message{Error: why.Error()}
+	m := &protocol.Message{Error: why.Error(), OtherGeneration: errors.Is(why, autopilot.ErrOtherGeneration)}
 	if _, foreign := errors.AsType[*autopilot.ForeignError](why); foreign {
 		m.Foreign = in.currentState().Cluster
 	}

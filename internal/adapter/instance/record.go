@@ -57,7 +57,7 @@ func (in *Instance) offerStoredSecret(data []byte) {
 func (in *Instance) takeRecord(k *knowledge, r *mandate.Record) error {
 	last := k.arbiter.lastRead
 	k.arbiter.lastRead = r
-	renewed := last != nil && last.Generation == r.Generation && last.Sequence < r.Sequence // nobody renews a copy
+	renewed := r.Renews(last) // nobody renews a copy
 	if renewed {
 		k.Confirmed = max(k.Confirmed, r.Generation)
 	}
@@ -80,8 +80,19 @@ func (in *Instance) takeRecord(k *knowledge, r *mandate.Record) error {
 	return nil
 }
 
-// swap writes next, which nobody may change afterwards.
+// swap writes a record of this instance's own generation. Nobody may change next afterwards.
 func (in *Instance) swap(ctx context.Context, version string, next *mandate.Record) error {
+	if err := in.write(ctx, version, next); err != nil {
+		return err
+	}
+	in.update(func(k *knowledge) {
+		k.arbiter.known, k.arbiter.lastRead, k.arbiter.proved = next, next, true
+		k.Arbiter, k.Confirmed = next.ID, max(k.Confirmed, next.Generation)
+	})
+	return nil
+}
+
+func (in *Instance) write(ctx context.Context, version string, next *mandate.Record) error {
 	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
 	defer cancel()
 	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), bootstrap.RandomID()
@@ -91,17 +102,10 @@ func (in *Instance) swap(ctx context.Context, version string, next *mandate.Reco
 		next.Secret = ""
 	}
 	data, err := next.Seal(in.cfg.Sign)
-	if err == nil {
-		err = in.cfg.Arbiter.Swap(ctx, version, data)
-	}
 	if err != nil {
 		return err
 	}
-	in.update(func(k *knowledge) {
-		k.arbiter.known, k.arbiter.lastRead, k.arbiter.proved = next, next, true
-		k.Arbiter, k.Confirmed = next.ID, max(k.Confirmed, next.Generation)
-	})
-	return nil
+	return in.cfg.Arbiter.Swap(ctx, version, data)
 }
 
 func (in *Instance) closeArbiter() error {

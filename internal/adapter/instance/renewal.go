@@ -48,7 +48,7 @@ func (in *Instance) freshRecord(cluster uint64) mandate.Record {
 	return mandate.Record{ID: bootstrap.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.configuredLimits()}
 }
 
-// renew writes the record, and gives the node its mandate.
+// renew writes the record, and gives the node its mandate. A member without a quorum gets none: it only restores a deleted record.
 func (a *arbitration) renew(s *seat, version string, next *mandate.Record, at position) error {
 	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
 		next.Began, next.Longest.TTL = manual, next.Longest.TTL.Covering(fsm.Leases{Others: manual.Pause})

@@ -85,6 +85,7 @@ func (in *Instance) load() (seated bool, err error) {
 	}
 	s.ID, s.Address = cmp.Or(s.ID, bootstrap.RandomID()), in.cfg.Address
 	s.Name = cmp.Or(in.cfg.Node.Name, member, s.Name, fmt.Sprintf("%.57s-%06x", in.cfg.Host, s.ID&0xffffff))
+	in.mu.arbiter.metOneWithout = member != "" && !s.NeedsMandate // it was such a one itself
 	in.mu.state, in.mu.clientAddress, in.cfg.Node.Name = s, in.cfg.Node.ClientAddress, s.Name
 	return member != "", nil
 }

@@ -78,8 +78,13 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, at posit
 
 func (a *arbitration) candidate(k *knowledge, read *mandate.Record, at position) mandate.Candidate {
 	c := mandate.Candidate{
-		Known: k.arbiter.known, Unchanged: a.watch.Unchanged, TrustsPair: a.watch.TrustsPair(k.viewAt), TrustsClosed: a.watch.TrustsClosed(),
-		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster, Defers: k.seat == nil && !a.cfg.hasJoin(),
+		Known: k.arbiter.known, Confirmed: k.Confirmed, Unchanged: a.watch.Unchanged, TrustsPair: a.watch.TrustsPair(k.viewAt), TrustsClosed: a.watch.TrustsClosed(),
+		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster,
+	}
+	if !a.cfg.hasJoin() {
+		// A restart in the same place need not wait, unless the database was away, as it is during a restore.
+		restarts := read != nil && read.Writer == k.Address && !a.watch.HasFailed
+		c.Defers, c.AwaitsRepair = k.seat == nil, !restarts && !a.watch.SawWrite
 	}
 	if at.alone && read != nil && read.Generation == k.Generation {
 		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended

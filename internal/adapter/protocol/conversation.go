@@ -89,6 +89,8 @@ func (c *Conversation) Exchange(ctx context.Context, question *Message) (*Messag
 		return nil, errors.New("it runs without Join")
 	case answer.Final:
 		return nil, autopilot.ErrClusterExists
+	case answer.OtherGeneration:
+		return nil, autopilot.ErrOtherGeneration
 	case answer.Foreign != 0:
 		return nil, &autopilot.ForeignError{Cluster: answer.Foreign, Text: input.Printable(answer.Error, 1000)}
 	case answer.Error != "" || answer.From == nil:

@@ -37,6 +37,8 @@ type Message struct {
 	Final  bool   `json:"final,omitempty"` // Error is autopilot.ErrClusterExists
 	// Foreign is the cluster of an instance that refuses one of another cluster.
 	Foreign uint64 `json:"foreign,string,omitempty"`
+	// OtherGeneration: Error is autopilot.ErrOtherGeneration.
+	OtherGeneration bool `json:"other_generation,omitempty"`
 }
 
 // ErrOlderBuild is for an instance that has ignored a part of a question.

@@ -7,6 +7,10 @@ import (
 	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
+// ErrOtherGeneration refuses an instance that may belong to another environment. It is also the answer
+// for a moment after a takeover or a rollback, until both instances have read the same record.
+var ErrOtherGeneration = errors.New("the two instances know different generations of the arbiter's record, so one may use a copy of the other's database")
+
 // ForeignError is the answer of an instance that belongs to another cluster than its asker.
 type ForeignError struct {
 	Cluster uint64

@@ -20,6 +20,10 @@
 //  6. The record is off while a member does not use it, because that member leads without a mandate.
 //     Nobody takes such a record over. See Mark.
 //
+// Three numbers keep the tokens rising. Generation is the first token of a generation. Tokens is the
+// highest that a writer has seen, and the next generation begins above it. Floor lifts a running
+// generation above the tokens of a record that it has replaced.
+//
 // # What a database may do to the record
 //
 // A write that has timed out can still land. So before setting Pair or Off, a leader reads the record,
@@ -30,7 +34,8 @@
 // begins its wait again, and no longer trusts the marks of rules 4 and 5. See Watch. A quorum whose mandates
 // have ended meanwhile goes on only if it hears all instances, because a missing one may have taken over.
 //
-// The record can be deleted or rolled back. A member with a mandate then writes what it remembers.
+// The record can be deleted or rolled back. A member with a mandate then writes what it remembers. One
+// without makes newcomers wait for its leases. See Vacancy.
 //
 // The record can be copied into another environment, which then has the same cluster ID. Nobody renews
 // that copy. So an instance contacts a record's writer only after it has seen a renewal, and instances

@@ -108,6 +108,13 @@ func (r *Record) IsAfter(o *Record) bool {
 	return r != nil && cmp.Or(cmp.Compare(r.Generation, o.Generation), cmp.Compare(r.Sequence, o.Sequence)) > 0
 }
 
+// Renews reports whether r is one of the next few writes after o, which may be nil. Two dumps of
+// another environment's database also follow each other, but with many writes between them.
+func (r *Record) Renews(o *Record) bool {
+	const fewWrites = 4
+	return o != nil && r.Generation == o.Generation && r.Sequence > o.Sequence && r.Sequence <= o.Sequence+fewWrites
+}
+
 // newest merges a record with what an instance remembers of it. One of them may be nil. It drops
 // the marks that allow a quick takeover: they may be outdated.
 func newest(read, known *Record) Record {

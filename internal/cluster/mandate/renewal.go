@@ -92,6 +92,15 @@ func (m *Member) belongsTo(read *Record) bool {
 	return !closedByAnother && (sameGeneration || adoptsGeneration)
 }
 
+// Vacancy is what a member without a mandate writes in place of a record that was deleted, or rolled back
+// to a closed one. It cannot restore its own generation, because a later one may have replaced that. So this
+// has a generation without members. Nobody can renew it, and a takeover must wait for it by rule 3.
+func Vacancy(read, known *Record) Record {
+	r := newest(read, known)
+	r.Generation++
+	return r
+}
+
 // Enrolment counts the other members by the record that they report.
 type Enrolment struct {
 	WithoutArbiter int // they use no record, or another one

@@ -28,36 +28,48 @@ const (
 type Candidate struct {
 	// Known is the newest record that it has seen; it may be nil.
 	Known *Record
+	// Confirmed is the newest generation that it has belonged to or followed, or 0.
+	Confirmed int64
 	// Unchanged, TrustsPair and TrustsClosed are those of its Watch. Interval is its RenewalInterval.
 	Unchanged, Interval      time.Duration
 	TrustsPair, TrustsClosed bool
 	// Alone is its raft id if it has waited long enough for another voter. Otherwise it is 0.
 	Alone        uint64
 	KnowsCluster bool
-	// Defers is true if it has no log, and cannot ask whether a survivor has one. It lets such a one go first.
-	Defers bool
+	// Without Join, it cannot ask whether others run. So it waits a little longer, for them to write first.
+	//
+	// Defers: it has no log, and a survivor may have one. AwaitsRepair: it has not seen the cluster close,
+	// so the closed mark may come from a backup, and a running cluster may be about to replace it.
+	Defers, AwaitsRepair bool
 }
 
 // ErrOff is why nobody takes over a record that is off.
 var ErrOff = errors.New("the arbiter is off, because an instance without it was a member: if all voters are gone for good, " +
 	"run `raftlock recover --live`, or delete the record and restart the instances")
 
-// MayTakeOver returns why the candidate may replace the record now. read is nil if that is missing.
+// MayTakeOver returns why the candidate may replace the record now (rules 3 to 6). read is nil if that is missing.
 // Otherwise the error says what it waits for.
 func MayTakeOver(read *Record, c Candidate) (TakeoverReason, error) {
 	if read == nil && c.Known == nil {
 		return mayBootstrap(c)
 	}
 	r := newest(read, c.Known)
-	intact := read != nil && !c.Known.IsAfter(read) // neither deleted nor rolled back
+	intact := read != nil && !c.Known.IsAfter(read) && read.Generation >= c.Confirmed // neither deleted nor rolled back
+	isClosed := intact && c.TrustsClosed && read.Closed.Node != 0
+	headStart := 2 * c.Interval
 	wait := r.Longest.Grace
-	if c.Defers {
-		wait += 2 * c.Interval
+	switch {
+	case isClosed && c.AwaitsRepair:
+		wait = headStart
+	case isClosed:
+		wait = 0
+	case c.Defers:
+		wait += headStart
 	}
 	switch {
 	case r.Off:
 		return "", ErrOff
-	case intact && c.TrustsClosed && read.Closed.Node != 0:
+	case isClosed && c.Unchanged >= wait:
 		return WasClosed, nil
 	case intact && c.TrustsPair && read.Pair.Has(c.Alone):
 		return LastOfTwo, nil
@@ -98,6 +110,8 @@ func Yields(self uint64, reason TakeoverReason, r *Record, asked []autopilot.Sur
 		switch {
 		case inAnotherCluster, knowsAnOlderCluster:
 			return fmt.Errorf("%s knows of a cluster that does not have the arbiter's record", s.Address)
+		case reason == WasClosed && errors.Is(s.Err, autopilot.ErrOtherGeneration):
+			return fmt.Errorf("%s knows of another generation, so the closed record may come from a backup", s.Address)
 		case nobodyListens:
 		case s.Err != nil:
 			unanswered = append(unanswered, s.Answer)

@@ -17,6 +17,8 @@ type Watch struct {
 	// SawWrite is true if the version has changed since the last interruption, or since the first answer.
 	// So the present database has had a writer, and that one has not missed a takeover.
 	SawWrite bool
+	// HasFailed is true if any request has failed.
+	HasFailed bool
 
 	version       string
 	answeredAt    time.Time // the last answer
@@ -41,9 +43,10 @@ func (w *Watch) Saw(version string, now, leaderAt time.Time, grace time.Duration
 	w.version, w.answeredAt, w.failed = version, now, false
 }
 
-// Failed takes a request without an answer.
+// Failed takes a request without an answer, or another reason to doubt what was read.
 func (w *Watch) Failed(now time.Time) {
 	w.Unchanged, w.SawWrite, w.failed = 0, false, true
+	w.HasFailed = true
 	if !w.answeredAt.IsZero() { // at its start, a service often waits for its database
 		w.interruptedAt = now
 	}

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command requests runs the tutorial's request under each kind of lock that a team with PostgreSQL
+// Command requests runs a request that stores a bill under each kind of lock that a team with PostgreSQL
 // could choose: advisory locks, a table of leases, and raftlock. It starts a PostgreSQL of its own,
 // and prints a table for each load. docs/reference/benchmarks.md describes the method.
 //

@@ -95,7 +95,7 @@ func (r request) inTx(ctx context.Context, fn func(*sql.Tx) error) error {
 	return tx.Commit()
 }
 
-// storeBill has the tutorial's three statements.
+// storeBill has three statements.
 func (r request) storeBill(ctx context.Context, tx *sql.Tx) error {
 	order, number := rand.Text(), 0
 	err := tx.QueryRowContext(ctx, "SELECT number FROM bills WHERE customer = $1 AND order_id = $2", r.customer, order).Scan(&number)

@@ -13,35 +13,35 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-var errAmbiguous = errors.New("cannot tell which schema has the record")
+var (
+	errAmbiguous   = errors.New("cannot tell which schema has the record")
+	errUsedSession = fmt.Errorf("%w: a pooled connection has changed its schema, and the pool gave no new one; use arbiter.OpenSQLConnector", errAmbiguous)
+)
 
 // A layout says where a session could look for the table. All schemas are quoted.
-//
-// A session that has changed its schema may belong to a program that does so on each connection,
-// and keeps its record there. Or a pool has passed on a tenant's session. Only the tables tell which.
 type layout struct {
-	home     string   // where a new session finds or creates the table; "" if unknown
-	current  string   // where this session finds the table; "" if it finds none
-	chosen   bool     // the connection's settings name home, and the session has not changed that
+	home     string   // where an unchanged session finds or creates the table; "" if unknown
+	current  string   // where this session does
+	changed  bool     // a statement has changed where this session looks
+	named    bool     // the connection's settings name home
 	tables   []string // the schemas with a table that the user may read
 	rowQuery string   // (name) counts the rows, with %s for the table
 	cure     string
 }
 
-// findTable returns the name of the table, with its schema. Nobody else has used an own connection,
-// but behind PgBouncer others have used its session.
-func findTable(ctx context.Context, conn *sql.Conn, dialect fence.Dialect, name string, isOwn bool) (table string, err error) {
+// findTable returns the name of the table, with its schema.
+func findTable(ctx context.Context, conn *sql.Conn, from origin, dialect fence.Dialect, name string) (table string, err error) {
 	find := func(ctx context.Context, conn *sql.Conn) error {
 		var l layout
 		if dialect == fence.MySQL {
-			l, err = mysqlLayout(ctx, conn, isOwn)
+			l, err = mysqlLayout(ctx, conn, from)
 		} else {
 			l, err = postgresLayout(ctx, conn)
 		}
 		if err != nil {
 			return err
 		}
-		schema, err := l.choose(func(schema string) (bool, error) {
+		schema, err := l.choose(from, func(schema string) (bool, error) {
 			var rows int
 			err := conn.QueryRowContext(ctx, fmt.Sprintf(l.rowQuery, schema+"."+tableName), name).Scan(&rows)
 			return rows > 0, err
@@ -59,37 +59,41 @@ func findTable(ctx context.Context, conn *sql.Conn, dialect fence.Dialect, name 
 	return table, err
 }
 
-// choose returns the schema of the record, which is the same for all sessions of a program.
-func (l layout) choose(hasRow func(schema string) (bool, error)) (string, error) {
-	if l.chosen {
-		return l.home, nil
+// choose returns the schema of the record. A changed session may belong to a program that changes
+// each of its connections, or a pool has passed on a tenant's. Only a new connection tells which.
+func (l layout) choose(from origin, hasRow func(schema string) (bool, error)) (string, error) {
+	schema := l.current
+	if from == fromSource {
+		schema = l.home
 	}
-	var holders []string
-	for _, schema := range l.tables {
+	switch {
+	case l.changed && from == fromPool:
+		return "", errUsedSession
+	case schema == "":
+		return "", fmt.Errorf("%w: the search_path has no schema that this user may use; %s", errAmbiguous, l.cure)
+	case l.named && schema == l.home:
+		return schema, nil
+	}
+	if slices.Contains(l.tables, schema) {
 		found, err := hasRow(schema)
+		if found || err != nil {
+			return schema, err
+		}
+	}
+	// A row elsewhere is another environment's, or it is ours and a pooler has passed on a tenant's session.
+	for _, other := range l.tables {
+		if other == schema {
+			continue
+		}
+		found, err := hasRow(other)
 		if err != nil {
 			return "", err
 		}
 		if found {
-			holders = append(holders, schema)
+			return "", fmt.Errorf("%w: a row of this name is in %s, but not in %s; if it is left over, delete it, or else %s", errAmbiguous, other, schema, l.cure)
 		}
 	}
-	knowsHome, diverted := l.home != "", l.current != "" && l.current != l.home
-	atHome, atCurrent := slices.Contains(holders, l.home), diverted && slices.Contains(holders, l.current)
-	homeHasTable := slices.Contains(l.tables, l.home)
-	switch {
-	case atHome && !atCurrent:
-		return l.home, nil
-	case atCurrent && !atHome && (knowsHome || len(holders) == 1):
-		return l.current, nil
-	case len(holders) > 0:
-		return "", fmt.Errorf("%w: a row of this name is in %s; if one is left over, delete it, or else %s", errAmbiguous, strings.Join(holders, " and "), l.cure)
-	case diverted && slices.Equal(l.tables, []string{l.current}):
-		return l.current, nil // a migration has made it
-	case knowsHome && (homeHasTable || !diverted):
-		return l.home, nil
-	}
-	return "", fmt.Errorf("%w: there is no record yet, and the session's schema is not a default; %s", errAmbiguous, l.cure)
+	return schema, nil
 }
 
 func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
@@ -100,7 +104,7 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 		LEFT JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = '` + tableName + `' AND c.relpersistence <> 't'
 		WHERE s.name = 'search_path' AND (has_schema_privilege(n.oid, 'USAGE') OR has_schema_privilege(session_user, n.oid, 'USAGE'))
 		ORDER BY n.nspname`
-	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = $1", cure: "set search_path to the record's schema in the data source name, or for the role"}
+	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = $1", cure: "set search_path to this program's schema in the data source name, or for the role"}
 	rows, err := conn.QueryContext(ctx, query)
 	if err != nil {
 		return l, err
@@ -120,17 +124,17 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 			l.tables = append(l.tables, schema)
 		}
 	}
-	l.current, _ = search(path, role, hasTable)
-	found, first := search(defaultPath, login, hasTable)
-	l.home = cmp.Or(found, first)
-	l.chosen = l.home != "" && defaultPath != builtInPath && path == defaultPath && l.current == found
+	l.home, l.current = search(defaultPath, login, hasTable), search(path, role, hasTable)
+	l.changed = path != defaultPath || l.current != l.home
+	l.named = defaultPath != builtInPath
 	return l, rows.Err()
 }
 
 var pathElement = regexp.MustCompile(`"((?:[^"]|"")*)"|[^\s,]+`)
 
-// search returns the first schema of a search_path that has the table, and the first that exists.
-func search(path, user string, hasTable map[string]bool) (found, first string) {
+// search returns the first schema of a search_path that has the table, or else the first that exists.
+func search(path, user string, hasTable map[string]bool) string {
+	var first string
 	for _, element := range pathElement.FindAllStringSubmatch(path, -1) {
 		name := strings.ReplaceAll(element[1], `""`, `"`)
 		if !strings.HasPrefix(element[0], `"`) {
@@ -145,10 +149,10 @@ func search(path, user string, hasTable map[string]bool) (found, first string) {
 			first = cmp.Or(first, schema)
 		}
 		if has {
-			return schema, first
+			return schema
 		}
 	}
-	return "", first
+	return first
 }
 
 func lowerASCII(r rune) rune {
@@ -159,8 +163,8 @@ func lowerASCII(r rune) rune {
 }
 
 // mysqlLayout knows no home after a USE, because the session forgets the database of its login.
-func mysqlLayout(ctx context.Context, conn *sql.Conn, isOwn bool) (layout, error) {
-	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = ?", cure: "use arbiter.OpenSQL, and name the record's database in the data source name"}
+func mysqlLayout(ctx context.Context, conn *sql.Conn, from origin) (layout, error) {
+	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = ?", cure: "name this program's database in the data source name, and not with USE"}
 	var database sql.NullString
 	if err := conn.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database); err != nil {
 		return l, err
@@ -168,18 +172,19 @@ func mysqlLayout(ctx context.Context, conn *sql.Conn, isOwn bool) (layout, error
 	if !database.Valid {
 		return l, errors.New("the connection has no database: name one in the data source name")
 	}
-	current := quote(database.String, "`")
+	l.current = quote(database.String, "`")
 	var uses int
-	if !isOwn {
+	if from != fromSource {
 		err := conn.QueryRowContext(ctx, "SHOW SESSION STATUS LIKE 'Com_change_db'").Scan(new(string), &uses)
 		if err != nil && !errors.Is(err, sql.ErrNoRows) {
 			return l, err
 		}
 	}
 	if uses == 0 {
-		l.home, l.chosen = current, true
+		l.home, l.named = l.current, true
 		return l, nil
 	}
+	l.changed = true
 	rows, err := conn.QueryContext(ctx, "SELECT table_schema FROM information_schema.tables WHERE table_name = '"+tableName+"' ORDER BY 1")
 	if err != nil {
 		return l, err
@@ -191,9 +196,6 @@ func mysqlLayout(ctx context.Context, conn *sql.Conn, isOwn bool) (layout, error
 			return l, err
 		}
 		l.tables = append(l.tables, quote(schema, "`"))
-	}
-	if slices.Contains(l.tables, current) {
-		l.current = current
 	}
 	return l, rows.Err()
 }

@@ -40,15 +40,14 @@ import (
 // missing, or you apply [Schema]. It chooses the table's schema once, and names it in each statement.
 //
 // The table belongs where a new session looks before it runs any statement: on the search_path that
-// source, the role or the database sets, or in the MySQL database that source names. A session's SET
-// search_path or USE may be a tenant's, which a pool has passed on. So the store follows it only to a
-// row that the default schema lacks, or to the only such table. If it cannot tell which record is
-// meant, it returns an error that names the schemas. To separate two environments by schema, set
-// search_path in source or for the role, and not with SET.
+// source, the role or the database sets, or in the MySQL database that source names. The store ignores
+// a SET search_path that a pooler has left in the session. If nothing sets search_path, and only another
+// schema has a row of this name, it returns an error that names both. To separate two environments
+// by schema, set search_path in source or for the role.
 func OpenSQL(driverName, source, name string) Store {
 	from := dataSource(strings.TrimSpace(source))
 	open := func() (*sql.DB, error) { return sql.Open(driverName, string(from)) }
-	s := newOwnStore(ownPool{open: open, redact: from.redact}, name)
+	s := newOwnStore(ownPool{open: open, redact: from.redact, origin: fromSource}, name)
 	s.local = isSQLite(driverName)
 	switch {
 	case !slices.Contains(sql.Drivers(), driverName):
@@ -71,11 +70,11 @@ func OpenSQL(driverName, source, name string) Store {
 // OpenSQLConnector is like [OpenSQL], for a database that a data source name cannot describe, such
 // as one with short-lived credentials. The store calls connector for each new connection, and never
 // closes it. connector must open connections, and not borrow them from the application's pool, as
-// pgx's GetPoolConnector does.
+// pgx's GetPoolConnector does. If connector selects a schema, the store follows it as [SQL] does.
 func OpenSQLConnector(connector driver.Connector, name string) Store {
 	type unclosable struct{ driver.Connector } // sql.DB closes a connector that has the method
 	open := func() (*sql.DB, error) { return sql.OpenDB(unclosable{connector}), nil }
-	s := newOwnStore(ownPool{open: open, redact: dataSource("").redact}, name)
+	s := newOwnStore(ownPool{open: open, redact: dataSource("").redact, origin: fromConnector}, name)
 	if connector == nil {
 		s.invalid = errors.Join(s.invalid, errors.New("arbiter: the connector is nil"))
 		return s

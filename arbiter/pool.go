@@ -23,9 +23,20 @@ type pool interface {
 	idleConnections() int
 }
 
+// An origin says who may have changed the schema of a connection. Behind a pooler such as PgBouncer,
+// its other clients always may have.
+type origin int
+
+const (
+	fromPool      origin = iota // any earlier user of the application's pool
+	fromConnector               // only the program's connector, which treats each new connection alike
+	fromSource                  // nobody: the store has opened it with a data source name
+)
+
 type connection struct {
 	*sql.Conn
-	own *sql.DB // exists for this connection alone; nil in a shared pool
+	own    *sql.DB // exists for this connection alone; nil in a shared pool
+	origin origin
 }
 
 func (c *connection) Close() error {
@@ -40,11 +51,18 @@ func (c *connection) Close() error {
 type sharedPool struct{ db *sql.DB }
 
 func (p sharedPool) connect(ctx context.Context) (*connection, error) {
+	before := p.db.Stats()
 	conn, err := p.db.Conn(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &connection{Conn: conn}, nil
+	// A busy pool may hand over a used connection even if it had no idle one.
+	after := p.db.Stats()
+	waited, grew := after.WaitCount > before.WaitCount, after.OpenConnections > before.OpenConnections
+	if before.Idle == 0 && !waited && grew {
+		return &connection{Conn: conn, origin: fromConnector}, nil
+	}
+	return &connection{Conn: conn, origin: fromPool}, nil
 }
 
 func (p sharedPool) explain(err error) error {
@@ -72,6 +90,7 @@ func (p sharedPool) idleConnections() int { return p.db.Stats().Idle }
 type ownPool struct {
 	open   func() (*sql.DB, error)
 	redact func(error) error // removes the data source name
+	origin origin
 }
 
 // connect waits for SQLite's writer, which can block even the options of a new connection.
@@ -99,7 +118,7 @@ func (p ownPool) login(ctx context.Context) (*connection, error) {
 		_ = db.Close()
 		return nil, p.redact(err)
 	}
-	c := &connection{Conn: conn, own: db}
+	c := &connection{Conn: conn, own: db, origin: p.origin}
 	if err := prepareSession(ctx, conn); err != nil {
 		_ = c.Close()
 		return nil, err

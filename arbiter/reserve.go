@@ -31,7 +31,7 @@ type statement struct {
 }
 
 // run calls fn with a connection. If it returns an error, fn may still be running.
-func (r *reserve) run(ctx context.Context, fn query) error {
+func (r *reserve) run(ctx context.Context, fn func(context.Context, *connection) error) error {
 	conn, err := r.take(ctx)
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func (r *reserve) run(ctx context.Context, fn query) error {
 	go func() {
 		defer close(s.done)
 		defer cancel()
-		s.err = fn(work, conn.Conn)
+		s.err = fn(work, conn)
 		usable := keep && (s.err == nil || conn.PingContext(work) == nil) && work.Err() == nil
 		if !usable || !r.put(conn) {
 			_ = conn.Close() // the pool drops it if it is broken

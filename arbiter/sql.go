@@ -26,8 +26,18 @@ import (
 //     which is an eighth of the grace period. Eight of them stop the locks for a while.
 //   - While the pool has no idle connection, the reserved one may outlive its ConnMaxLifetime. It is
 //     replaced when it breaks or loses its rights.
-//   - If the application changes the schema of pooled connections, the store may have to close some
-//     of them to find its table. See [OpenSQL] for where it looks.
+//   - If a pooled connection has run SET search_path or USE, the store closes connections until it
+//     gets an unchanged or a new one. An exhausted pool delays that, and so the member's start.
+//
+// If a new connection has a changed schema too, as with an AfterConnect hook, the table belongs in
+// that schema. But if only another schema has a row of this name, the store neither uses that row nor
+// creates a second one. It returns an error, until a session leads to the row or the data source name
+// selects the schema.
+//
+// Behind a pooler such as PgBouncer or pgxpool, a new connection may have a tenant's session. At the
+// very first start, or if the tenant's schema has a left-over row of this name, the store then takes
+// that schema. Other instances may take another, and two records can give a lock two holders. If
+// tenants change the schema of such sessions, use OpenSQL.
 //
 // The name has 1 to 256 bytes of UTF-8. Control characters and outer spaces are part of it, and the
 // member logs a warning about them. SQL does not contact the database. If an argument is invalid,
@@ -60,8 +70,7 @@ type sqlStore struct {
 	location string
 	invalid  error
 
-	sql      atomic.Pointer[statements] // set once, by the first call that finds the table's schema
-	searched atomic.Bool                // a call has tried the pool's idle connections for that
+	sql atomic.Pointer[statements] // set once, by the first call that finds the table's schema
 }
 
 func newSQLStore(pool pool, name string) *sqlStore {
@@ -152,17 +161,17 @@ func (s *sqlStore) do(ctx context.Context, action string, q rowQuery) error {
 	if s.invalid != nil {
 		return s.invalid
 	}
-	attempt := func(ctx context.Context, conn *sql.Conn) error {
+	attempt := func(ctx context.Context, conn *connection) error {
 		err := s.runOn(ctx, conn, q)
 		if needsNewSession(err) {
-			discard(conn)
+			discard(conn.Conn)
 		}
 		return err
 	}
 	err := s.run(ctx, attempt)
-	if errors.Is(err, errAmbiguous) && !s.searched.Swap(true) {
+	if errors.Is(err, errUsedSession) {
 		// Each attempt closes a connection that a tenant may have changed, so the last gets a new one.
-		for left := s.pool.idleConnections(); left >= 0 && errors.Is(err, errAmbiguous); left-- {
+		for left := s.pool.idleConnections(); left >= 0 && errors.Is(err, errUsedSession); left-- {
 			err = s.run(ctx, attempt)
 		}
 	}
@@ -176,7 +185,7 @@ func (s *sqlStore) do(ctx context.Context, action string, q rowQuery) error {
 	return fmt.Errorf("%s %v: %s%w", action, s, advice(err, dialect), err)
 }
 
-func (s *sqlStore) runOn(ctx context.Context, conn *sql.Conn, q rowQuery) error {
+func (s *sqlStore) runOn(ctx context.Context, conn *connection, q rowQuery) error {
 	stmts, err := s.statements(ctx, conn)
 	if err != nil {
 		return err
@@ -185,23 +194,23 @@ func (s *sqlStore) runOn(ctx context.Context, conn *sql.Conn, q rowQuery) error 
 	if stmts.dialect == fence.MySQL {
 		run = withAutocommit(run)
 	}
-	return run(ctx, conn)
+	return run(ctx, conn.Conn)
 }
 
 // statements names the table with its schema, so that no later state of a session can redirect them.
-func (s *sqlStore) statements(ctx context.Context, conn *sql.Conn) (*statements, error) {
+func (s *sqlStore) statements(ctx context.Context, conn *connection) (*statements, error) {
 	if stmts := s.sql.Load(); stmts != nil {
 		return stmts, nil
 	}
-	dialect, isOwn := s.dialect, s.dialect == 0
+	dialect := s.dialect
 	var err error
-	if isOwn {
-		dialect, err = detectDialect(ctx, conn)
+	if dialect == 0 {
+		dialect, err = detectDialect(ctx, conn.Conn)
 	}
 	if err != nil {
 		return nil, err
 	}
-	table, err := findTable(ctx, conn, dialect, s.name, isOwn)
+	table, err := findTable(ctx, conn.Conn, conn.origin, dialect, s.name)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/fence"
@@ -110,20 +111,61 @@ func (s schemas) check() {
 	s.reset()
 	s.wantRecordIn(home, store)
 
-	for _, tables := range [][]string{{"app"}, {"app+"}, {"app+", home}, {"app+", "acme"}} {
-		s.reset(tables...)
-		s.wantRecordIn("app", s.shared(sql.OpenDB(s.hooked())))
-		s.wantRecordIn("app", arbiter.OpenSQLConnector(s.hooked(), "billing"))
-	}
-	s.reset("app+")
-	pool = sql.OpenDB(s.hooked())
-	execAll(s.T, pool, s.use+"acme")
-	s.wantRecordIn("app", s.shared(pool))
+	s.checkHook()
+	s.checkExhaustedPool()
+}
 
-	for _, tables := range [][]string{{"app+", home + "+"}, {"app", "acme"}} {
-		s.reset(tables...)
-		s.wantAmbiguous(s.shared(sql.OpenDB(s.hooked())))
+// checkHook checks a program that selects its schema on each new connection.
+func (s schemas) checkHook() {
+	home := s.home
+	stores := []func() arbiter.Store{
+		func() arbiter.Store { return arbiter.OpenSQLConnector(s.hooked(), "billing") },
+		func() arbiter.Store { return s.shared(sql.OpenDB(s.hooked())) },
+		func() arbiter.Store {
+			pool := sql.OpenDB(s.hooked())
+			execAll(s.T, pool, s.use+home) // a tenant's
+			return s.shared(pool)
+		},
 	}
+	for _, open := range stores {
+		for _, tables := range [][]string{nil, {home}, {"app", "acme"}, {"app+"}, {"app+", home + "+"}} {
+			s.reset(tables...)
+			s.wantRecordIn("app", open())
+		}
+		wantValue(s.T, s.admin, "SELECT record FROM "+home+".raftlock_arbiter", home)
+
+		s.reset(home+"+", "app")
+		s.wantAmbiguous(open())
+		wantValue(s.T, s.admin, "SELECT count(*) FROM app.raftlock_arbiter", "0")
+		s.reset(home + "+")
+		s.wantAmbiguous(open())
+	}
+
+	// A pooler's leak looks the same, but ends.
+	connector := s.hooked().(afterConnect)
+	store := arbiter.OpenSQLConnector(&connector, "billing")
+	s.wantAmbiguous(store)
+	connector.statement = "SELECT 1"
+	s.wantRecordIn(home, store)
+}
+
+// checkExhaustedPool hands the store a tenant's connection, although the pool had no idle one.
+func (s schemas) checkExhaustedPool() {
+	s.reset()
+	pool := connect(s, s.driver, s.source)
+	pool.SetMaxOpenConns(1)
+	store := s.shared(pool)
+	tenant, err := pool.Conn(s.Context())
+	must(s, err)
+	_, err = tenant.ExecContext(s.Context(), s.use+"acme")
+	must(s, err)
+	go func() {
+		defer tenant.Close()
+		for pool.Stats().WaitCount == 0 && s.Context().Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+	}()
+	s.wantRecordIn(s.home, store)
 }
 
 func checkArbiterSchemasOnPostgreSQL(t *testing.T, d database) {
@@ -156,12 +198,12 @@ func checkArbiterSchemasOnPostgreSQL(t *testing.T, d database) {
 	for range 4 {
 		wantValue(t, leaky, "SHOW search_path", "acme")
 	}
-	for _, tables := range [][]string{nil, {"public+"}, {"public+", "acme"}} {
+	for _, tables := range [][]string{nil, {"public+"}, {"public+", "acme"}, {"public+", "acme+"}} {
 		s.reset(tables...)
 		s.wantRecordIn("public", arbiter.OpenSQL(d.driver, pooled, "billing"))
 	}
-	s.reset("public+", "acme+")
-	s.wantAmbiguous(arbiter.OpenSQL(d.driver, pooled, "billing"))
+	s.reset("public+")
+	s.wantAmbiguous(s.shared(leaky))
 }
 
 func checkArbiterSchemasOnMySQL(t *testing.T, source string) {

@@ -15,8 +15,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/logname"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/peers"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -52,7 +52,7 @@ import (
 type Node struct {
 	cfg       Config
 	life      *lifetime.Lifetime
-	bootstrap *bootstrap.Bootstrap
+	bootstrap *startup.Bootstrap
 	loop      *loop.Loop
 	peers     *peers.Peers
 	local     *localclient.Member
@@ -100,16 +100,16 @@ func Open(cfg Config) (*Node, error) {
 }
 
 // open reads the storage, and connects the parts of a member.
-func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
+func open(cfg Config) (*Node, *startup.Recovered, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, nil, err
 	}
 	manager, managed := cfg.Transport.(peers.Manager)
-	boot := &bootstrap.Config{
+	boot := &startup.Config{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, InitialCluster: cfg.InitialCluster, ClientAddress: cfg.ClientAddress,
 		Storage: cfg.Storage, Clock: clock.Of(cfg.Storage).Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine, JoinOnly: managed,
 	}
-	start, found, err := bootstrap.Open(boot)
+	start, found, err := startup.Open(boot)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -148,7 +148,7 @@ func open(cfg Config) (*Node, *bootstrap.Recovered, error) {
 		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Conditions: conditions,
 	})
 	if misfit := found.CheckNames(boot); misfit != nil {
-		excuses := func(answer *bootstrap.Hello) bool { return start.Excuses(found, answer) }
+		excuses := func(answer *startup.Hello) bool { return start.Excuses(found, answer) }
 		if behind, refused := n.peers.AnyAnswer(excuses); !behind {
 			err := cmp.Or(refused, misfit)
 			n.life.End(err)
@@ -262,7 +262,7 @@ func (n *Node) Close() error {
 }
 
 // run is the life of the member.
-func (n *Node) run(found *bootstrap.Recovered) {
+func (n *Node) run(found *startup.Recovered) {
 	defer close(n.done)
 	err := n.life.Guard(func() error { return n.serve(found) })
 	if err == nil {
@@ -289,7 +289,7 @@ func (n *Node) run(found *bootstrap.Recovered) {
 
 // serve waits for the cluster's first start, and then runs the replica until the member
 // is to end.
-func (n *Node) serve(found *bootstrap.Recovered) error {
+func (n *Node) serve(found *startup.Recovered) error {
 	if why := n.bootstrap.Obstacle(); why != "" {
 		n.loop.Explain(why)
 	}
@@ -303,11 +303,11 @@ func (n *Node) serve(found *bootstrap.Recovered) error {
 		return err
 	}
 	cfg := n.replicaConfig(log, found)
-	*found = bootstrap.Recovered{} // what was read must not stay in memory when the log is cut
+	*found = startup.Recovered{} // what was read must not stay in memory when the log is cut
 	return n.loop.Run(cfg, n.peers)
 }
 
-func (n *Node) replicaConfig(log *raft.MemoryStorage, found *bootstrap.Recovered) replica.Config {
+func (n *Node) replicaConfig(log *raft.MemoryStorage, found *startup.Recovered) replica.Config {
 	id := n.bootstrap.Identity()
 	return replica.Config{
 		Self: id.NodeID(), Smallest: membership.Names(id.Members)[0] == id.Name, Cluster: id.ClusterID,
@@ -315,7 +315,7 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, found *bootstrap.Recovered
 		Known: found.Newest(id), Met: n.bootstrap.Formats(),
 		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
 		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: n.cfg.compaction(), FreeBytes: n.cfg.FreeBytes,
-		Newest: command.NewestFormat, Seed: bootstrap.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
+		Newest: command.NewestFormat, Seed: startup.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
 	}
 }
 
@@ -329,7 +329,7 @@ func (n *Node) release(why error) error {
 		}
 	}
 	n.life.Wait()
-	if errors.Is(why, bootstrap.ErrSplit) {
+	if errors.Is(why, startup.ErrSplit) {
 		if err := n.bootstrap.MarkSplit(); err != nil {
 			errs = append(errs, err)
 		}

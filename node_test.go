@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -127,7 +127,7 @@ func TestFirstStartNamesMembersThatAreSilent(t *testing.T) {
 		}
 		defer n.Close()
 		for _, want := range []string{"n2 (b: no answer yet), n3 (c: no answer yet)", "n2 (b: no answer), n3 (c: no answer)"} {
-			time.Sleep(bootstrap.GreetLimit * 3 / 4)
+			time.Sleep(startup.GreetLimit * 3 / 4)
 			if health, _ := n.Client().Health(t.Context(), &client.HealthRequest{}); !strings.HasSuffix(health.Message, want) {
 				t.Errorf("health says %q, want %q", health.Message, want)
 			}
@@ -201,7 +201,7 @@ func openAlone(t *testing.T, disk storage.Storage) *Node {
 func TestChangeIsKnownWhenAnswered(t *testing.T) {
 	n := openAlone(t, storage.NewMemoryStorage())
 	known := func() bool {
-		_, ok := n.bootstrap.Hello("n2", bootstrap.Asks).Members["n2"]
+		_, ok := n.bootstrap.Hello("n2", startup.Asks).Members["n2"]
 		return ok
 	}
 	for i := range 300 {
@@ -249,7 +249,7 @@ func TestOffersDoNotHoldUpTheEnd(t *testing.T) {
 // After a restart, answers to calls from before must not be taken for answers to new ones.
 func TestNumbersOfForwardedCallsBeginAtRandom(t *testing.T) {
 	n := openAlone(t, storage.NewMemoryStorage())
-	one, other := n.replicaConfig(nil, &bootstrap.Recovered{}).Seed, n.replicaConfig(nil, &bootstrap.Recovered{}).Seed
+	one, other := n.replicaConfig(nil, &startup.Recovered{}).Seed, n.replicaConfig(nil, &startup.Recovered{}).Seed
 	if apart := one - other; apart < 1<<24 || -apart < 1<<24 {
 		t.Errorf("the numbers of two starts begin at %d and %d", one, other)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/certs"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
@@ -122,7 +122,7 @@ func TestStrangerLearnsNothingFromAMemberThatItHasEnded(t *testing.T) {
 	s.open("n1")
 	var answer []byte
 	eventually(t, "n1 answers", func() bool { answer = say("n2", ""); return answer != nil })
-	if heard, err := bootstrap.DecodeHello(answer); err != nil || heard.Incarnation != 0 || heard.Members != nil {
+	if heard, err := startup.DecodeHello(answer); err != nil || heard.Incarnation != 0 || heard.Members != nil {
 		t.Errorf("the stranger has heard %s: %v", answer, err)
 	}
 }

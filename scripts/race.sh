@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 : "${GO:=go}"
 
 # These run on one goroutine, or other processes do their work. make race-long has them.
-skipped='pb|examples/.*|tests/(deploy|e2e|host|hostile|jobs|progress|repo)|internal/.*/(bootstrap|command|frame|input|membership|replica|simulation|testport)'
+skipped='pb|examples/.*|tests/(deploy|e2e|host|hostile|jobs|progress|repo)|internal/.*/(startup|command|frame|input|membership|replica|simulation|testport)'
 
 # By default, each process that the detector watches sleeps for a second at its exit.
 export GORACE="atexit_sleep_ms=0 ${GORACE:-}"

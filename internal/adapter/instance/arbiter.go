@@ -13,8 +13,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 )
@@ -286,7 +286,7 @@ func (a *arbitration) replaceForeign(f *mandate.Foreign, version string, at posi
 	case at.hasLeader, mayLackArbiter:
 		return refusal
 	}
-	abandoned := f.AsAbandoned(k.arbiter.known, a.freshRecord(cmp.Or(k.Cluster, bootstrap.RandomID())))
+	abandoned := f.AsAbandoned(k.arbiter.known, a.freshRecord(cmp.Or(k.Cluster, startup.RandomID())))
 	if tried, err := a.tryTakeover(abandoned, version, at); tried {
 		return err
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // serveInit founds a cluster. With relay, it may ask the founder to.
@@ -88,7 +88,7 @@ func (in *Instance) found(req protocol.InitRequest) error {
 	if err := errors.Join(in.erase(), in.setDiscard(true)); err != nil {
 		return err
 	}
-	cluster := bootstrap.RandomID()
+	cluster := startup.RandomID()
 	founder := logstate.Founder{Name: in.Name(), Address: in.address(), ClusterName: in.cfg.Node.ClusterName, Cluster: cluster}
 	options := logstate.Options{Now: time.Now(), Pause: &req.Pause, TokenAbove: req.TokenAbove}
 	if err := in.withStorage(func(disk raftlock.Storage) error { return logstate.Found(in.life.Ctx, disk, founder, options) }); err != nil {

@@ -26,8 +26,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -226,7 +226,7 @@ func Open(cfg Config) (*Instance, error) {
 	in := &Instance{
 		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, usualTimeout: max(4*election, 2*time.Second),
 		wake: make(chan struct{}, 1), tasks: make(chan func() error), ready: make(chan struct{}), done: make(chan struct{}),
-		polls: map[string]*poll{}, started: time.Now(), processID: bootstrap.RandomID(), unique: make(chan struct{}),
+		polls: map[string]*poll{}, started: time.Now(), processID: startup.RandomID(), unique: make(chan struct{}),
 		arbiterWanted: make(chan struct{}, 1),
 	}
 	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // resolve returns the addresses behind Join. They may show that this instance has a better address.
@@ -19,7 +19,7 @@ func (in *Instance) resolve(ctx context.Context) ([]string, error) {
 	if !in.cfg.hasJoin() {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
+	ctx, cancel := context.WithTimeout(ctx, startup.GreetLimit)
 	defer cancel()
 	listed, err := in.cfg.Resolve(ctx)
 	if in.cfg.Relocate == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // holdsBack reports whether an instance must not call itself ready yet. A deployment would then
@@ -56,7 +56,7 @@ func (in *Instance) message() *protocol.Message {
 
 // accept serves a stream of another instance, or gives it to the node.
 func (in *Instance) accept(s raftlock.PeerStream) {
-	idle := time.AfterFunc(in.stretch(bootstrap.HandshakeTimeout), func() { _ = s.Close() })
+	idle := time.AfterFunc(in.stretch(startup.HandshakeTimeout), func() { _ = s.Close() })
 	defer idle.Stop()
 	c := &protocol.Conversation{PeerStream: s}
 	frame, err := c.Listen()
@@ -65,7 +65,7 @@ func (in *Instance) accept(s raftlock.PeerStream) {
 			idle.Stop()
 			node.handOver(s, frame)
 		} else {
-			refuse(s, &bootstrap.Hello{Refusal: &bootstrap.Refusal{Text: "this instance is not currently a member"}})
+			refuse(s, &startup.Hello{Refusal: &startup.Refusal{Text: "this instance is not currently a member"}})
 		}
 		return
 	}

@@ -7,8 +7,8 @@ import (
 	"io"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // requestLimit leaves time for a second request if the first one hangs at the end of an outage.
@@ -95,7 +95,7 @@ func (in *Instance) swap(ctx context.Context, version string, next *mandate.Reco
 func (in *Instance) write(ctx context.Context, version string, next *mandate.Record) error {
 	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
 	defer cancel()
-	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), bootstrap.RandomID()
+	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), startup.RandomID()
 	if in.cfg.Secret != nil {
 		next.Secret = in.cfg.Secret.ToStore(next.Secret)
 	} else {

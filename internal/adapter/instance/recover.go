@@ -10,7 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // serveRecover leads one attempt. An instance does that for the command, which may reach no other.
@@ -84,7 +84,7 @@ func unresolved(err error) (names []autopilot.Survivor) {
 
 // carryOut takes the three steps. It plans again when the logs can no longer change.
 func (in *Instance) carryOut(plan autopilot.Plan, req protocol.RecoverRequest) (_ autopilot.Plan, err error) {
-	attempt := bootstrap.RandomID()
+	attempt := startup.RandomID()
 	if err = in.stepAll(plan.Survivors, protocol.RecoveryStep{Kind: protocol.StepPromise, Attempt: attempt}); err != nil {
 		return plan, err
 	}

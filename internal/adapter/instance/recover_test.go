@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // wreck is a cluster with a lock, of which one voter and two clients are left.
@@ -45,7 +45,7 @@ func (w *wreck) begin(kinds ...string) autopilot.Plan {
 	w.check(err)
 	choice := autopilot.Choice{Instance: plan.Survivors[0].Report.ID, Label: "a@1"}
 	for _, kind := range kinds {
-		w.check(w.left[1].stepAll(plan.Survivors, protocol.RecoveryStep{Kind: kind, Attempt: bootstrap.RandomID(), Choice: choice}))
+		w.check(w.left[1].stepAll(plan.Survivors, protocol.RecoveryStep{Kind: kind, Attempt: startup.RandomID(), Choice: choice}))
 	}
 	return plan
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -45,7 +45,7 @@ func (in *Instance) configuredLimits() mandate.Limits {
 }
 
 func (in *Instance) freshRecord(cluster uint64) mandate.Record {
-	return mandate.Record{ID: bootstrap.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.configuredLimits()}
+	return mandate.Record{ID: startup.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.configuredLimits()}
 }
 
 // renew writes the record, and gives the node its mandate. A member without a quorum gets none: it only restores a deleted record.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // Disk is an instance's data directory. One goroutine uses it at a time.
@@ -83,7 +83,7 @@ func (in *Instance) load() (seated bool, err error) {
 			return false, err
 		}
 	}
-	s.ID, s.Address = cmp.Or(s.ID, bootstrap.RandomID()), in.cfg.Address
+	s.ID, s.Address = cmp.Or(s.ID, startup.RandomID()), in.cfg.Address
 	s.Name = cmp.Or(in.cfg.Node.Name, member, s.Name, fmt.Sprintf("%.57s-%06x", in.cfg.Host, s.ID&0xffffff))
 	in.mu.arbiter.metOneWithout = member != "" && !s.NeedsMandate // it was such a one itself
 	in.mu.state, in.mu.clientAddress, in.cfg.Node.Name = s, in.cfg.Node.ClientAddress, s.Name

@@ -14,8 +14,8 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -228,7 +228,7 @@ func (in *Instance) beginGeneration(cluster uint64, generation int64, options lo
 
 // endRecovery makes this instance refuse the steps of all attempts that have begun.
 func (in *Instance) endRecovery(change func(*state)) error {
-	next := autopilot.Attempt{ID: bootstrap.RandomID()}
+	next := autopilot.Attempt{ID: startup.RandomID()}
 	in.formerLog, in.stoppedLog, in.stoppedNode = formerLog{}, autopilot.Log{}, 0
 	return in.store(func(s *state) {
 		s.Recovery = next

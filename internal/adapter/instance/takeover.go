@@ -12,8 +12,8 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/autopilot"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/cluster/workcopy"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -33,7 +33,7 @@ const claimTries = 5
 // tryTakeover begins a generation if the rules allow it. Otherwise it notes what the instance waits for.
 func (a *arbitration) tryTakeover(read *mandate.Record, version string, at position) (tried bool, _ error) {
 	k := a.currentState()
-	fresh := a.freshRecord(bootstrap.RandomID())
+	fresh := a.freshRecord(startup.RandomID())
 	fresh.Longest.TTL.Others = a.cfg.InitPause
 
 	reason, obstacle := mandate.MayTakeOver(read, a.candidate(&k, read, at))
@@ -59,7 +59,7 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, at posit
 		return true, err
 	}
 	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
-	next, pause := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Random: bootstrap.RandomID()})
+	next, pause := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Random: startup.RandomID()})
 	next.Work = mandate.NewestWork(next.Work, asked)
 	switch {
 	case reason == mandate.LastOfTwo && !read.Pair.Describes(from.node, from.log.Seats):
@@ -119,7 +119,7 @@ func (in *Instance) stopForTakeover() (*remains, error) {
 	from := &remains{stopped: k.seat != nil}
 	err := in.readFormerLog()
 	if err == nil && from.stopped {
-		err = in.promise(bootstrap.RandomID())
+		err = in.promise(startup.RandomID())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("take over: %w", err)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
 	"github.com/raftlock/raftlock/internal/cluster/peers"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 )
 
@@ -36,7 +36,7 @@ func newNodeTransport(in *Instance) *nodeTransport {
 	return t
 }
 
-func (t *nodeTransport) Attach(to *loop.Loop, start *bootstrap.Bootstrap) {
+func (t *nodeTransport) Attach(to *loop.Loop, start *startup.Bootstrap) {
 	t.loop, t.identity = to, start.Identity
 	if t.in.cfg.Arbiter != nil {
 		to.RequireMandate(t.in.askArbiter)

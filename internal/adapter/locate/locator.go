@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // Config says who asks, and whom.
@@ -91,7 +91,7 @@ func (l *Locator) missing() []string {
 
 // ask returns a member's client address.
 func (l *Locator) ask(ctx context.Context, name string, missing []string) (string, error) {
-	question := bootstrap.Hello{Target: name, Client: &bootstrap.ClientHello{Name: l.cfg.Name, Missing: missing}}
+	question := startup.Hello{Target: name, Client: &startup.ClientHello{Name: l.cfg.Name, Missing: missing}}
 	question.ClusterName = l.cfg.ClusterName
 	answer, err := l.exchange(ctx, name, &question)
 	switch {
@@ -112,32 +112,32 @@ func (l *Locator) ask(ctx context.Context, name string, missing []string) (strin
 	return answer.ClientAddress, nil
 }
 
-func (l *Locator) exchange(ctx context.Context, name string, question *bootstrap.Hello) (bootstrap.Hello, error) {
-	ctx, cancel := context.WithTimeout(ctx, bootstrap.GreetLimit)
+func (l *Locator) exchange(ctx context.Context, name string, question *startup.Hello) (startup.Hello, error) {
+	ctx, cancel := context.WithTimeout(ctx, startup.GreetLimit)
 	defer cancel()
 	b, err := question.Encode()
 	if err != nil {
-		return bootstrap.Hello{}, err
+		return startup.Hello{}, err
 	}
 	addr := l.cfg.Members[name]
 	stream, err := l.cfg.Dial(ctx, addr)
 	if err != nil {
-		return bootstrap.Hello{}, err
+		return startup.Hello{}, err
 	}
 	defer func() { _ = stream.Close() }() // the answer is here, or the error that matters
 	defer context.AfterFunc(ctx, func() { _ = stream.Close() })()
 	if certified, ok := stream.(interface{ SpeaksFor(name, addr string) error }); ok {
 		if err := certified.SpeaksFor(name, addr); err != nil {
-			return bootstrap.Hello{}, err
+			return startup.Hello{}, err
 		}
 	}
 	if err := stream.Send(b); err != nil {
-		return bootstrap.Hello{}, err
+		return startup.Hello{}, err
 	}
 	if b, err = stream.Recv(); err != nil {
-		return bootstrap.Hello{}, err
+		return startup.Hello{}, err
 	}
-	return bootstrap.DecodeHello(b)
+	return startup.DecodeHello(b)
 }
 
 // located is a connection of Dial, with the client address that it goes to.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // answering is a stream to a member that tells its client address.
@@ -18,7 +18,7 @@ func (answering) Send([]byte) error { return nil }
 func (answering) Close() error { return nil }
 
 func (answering) Recv() ([]byte, error) {
-	return (&bootstrap.Hello{Client: &bootstrap.ClientHello{}, ClientAddress: "n1:7001"}).Encode()
+	return (&startup.Hello{Client: &startup.ClientHello{}, ClientAddress: "n1:7001"}).Encode()
 }
 
 // By default, a resolver asks the next name server after 5 s.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -24,7 +24,7 @@ func Found(ctx context.Context, disk storage.Storage, f Founder, o Options) erro
 		return errors.New("the system clock is out of range: correct it")
 	}
 	const index = snapshot.FirstIndex + 1
-	s, node := Empty(f.Cluster), bootstrap.RandomID()
+	s, node := Empty(f.Cluster), startup.RandomID()
 	floor, _ := tokenFloor(o.Now.UnixMicro(), 0, o.TokenAbove)
 	s.Table = s.Table.Recovered(floor)
 	s.Header = snapshot.Header{
@@ -54,7 +54,7 @@ func Continue(ctx context.Context, disk storage.Storage, f Founder, o Options) e
 
 // ContinueEmpty is Continue for an empty storage. Only the cluster's ID is kept.
 func ContinueEmpty(ctx context.Context, disk storage.Storage, f Founder, o Options) error {
-	node := bootstrap.RandomID()
+	node := startup.RandomID()
 	next, err := Empty(f.Cluster).successorAlone(f, storage.MemberID{NodeID: node, Incarnation: node}, o)
 	if err != nil {
 		return err

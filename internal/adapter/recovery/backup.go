@@ -16,7 +16,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/dirtree"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
@@ -153,7 +153,7 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 	if err != nil {
 		return Report{}, err
 	}
-	self := storage.MemberID{NodeID: bootstrap.RandomID()}
+	self := storage.MemberID{NodeID: startup.RandomID()}
 	self.Incarnation = self.NodeID
 	next, report, err := old.Successor(to.Name, self, o)
 	report.DueJobs = old.DueJobs(o.Now)
@@ -174,7 +174,7 @@ func Restore(ctx context.Context, file string, to Target, o Options) (_ Report, 
 
 func readBackup(name string) (*logstate.State, error) {
 	if name == "" {
-		return logstate.Empty(bootstrap.RandomID()), nil
+		return logstate.Empty(startup.RandomID()), nil
 	}
 	file, err := os.Open(name)
 	if err != nil {

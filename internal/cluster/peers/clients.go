@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -15,7 +15,7 @@ import (
 
 // suspectFor is how long a client's report of a missing member counts. The client repeats
 // it more often than that: after two surveys and a pause of 5 s.
-const suspectFor = 2*bootstrap.GreetLimit + 10*time.Second
+const suspectFor = 2*startup.GreetLimit + 10*time.Second
 
 // suspects are clients that may be members with a mistyped name. Such a client never
 // reaches the member that it should be.
@@ -31,11 +31,11 @@ type suspect struct {
 
 // answerClient tells where this member serves clients. The certificate need not be a
 // member's: the answer has no secret, and nothing else follows on the stream.
-func (p *Peers) answerClient(stream Stream, theirs *bootstrap.Hello) error {
-	mine := p.bootstrap.Hello("", bootstrap.Asks)
-	answer := bootstrap.Hello{Client: &bootstrap.ClientHello{}}
+func (p *Peers) answerClient(stream Stream, theirs *startup.Hello) error {
+	mine := p.bootstrap.Hello("", startup.Asks)
+	answer := startup.Hello{Client: &startup.ClientHello{}}
 	if theirs.ClusterName != mine.ClusterName || theirs.Target != mine.Name {
-		answer.Refusal = &bootstrap.Refusal{Text: "another member, or one of another cluster, has this address: check InitialCluster and ClusterName"}
+		answer.Refusal = &startup.Refusal{Text: "another member, or one of another cluster, has this address: check InitialCluster and ClusterName"}
 	} else {
 		answer.ClientAddress, answer.Initial = mine.ClientAddress, mine.Initial
 		p.noteSuspect(theirs.Client, &mine)
@@ -50,7 +50,7 @@ func (p *Peers) answerClient(stream Stream, theirs *bootstrap.Hello) error {
 	return nil
 }
 
-func (p *Peers) noteSuspect(theirs *bootstrap.ClientHello, mine *bootstrap.Hello) {
+func (p *Peers) noteSuspect(theirs *startup.ClientHello, mine *startup.Hello) {
 	if membership.BadName(theirs.Name) != "" {
 		return
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -21,8 +21,8 @@ func TestClientIsASuspectOnlyIfTheMemberIsMissing(t *testing.T) {
 			m := startMember(t, storage.NewMemoryStorage(), dialServing(&at, new(atomic.Pointer[chan bool])))
 			m.addN2(t)
 			m.changeN2(t, membership.Change{Kind: membership.Bind, Node: 2})
-			mine := m.bootstrap.Hello("", bootstrap.Asks)
-			m.peers.noteSuspect(&bootstrap.ClientHello{Name: "web", Missing: []string{"n2"}}, &mine)
+			mine := m.bootstrap.Hello("", startup.Asks)
+			m.peers.noteSuspect(&startup.ClientHello{Name: "web", Missing: []string{"n2"}}, &mine)
 			health, logged := m.peers.Suspects(), m.log.count("a member is missing")
 			if (health == "") != runs || (logged == 0) != runs {
 				t.Errorf("n2 runs: %t; health says %q, and the log has %d warnings", runs, health, logged)

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -69,7 +69,7 @@ func (p *Peers) cameBackUnseen(m *membership.Member) bool {
 
 // learn adds the members that a peer knows and this member's log does not name yet. The
 // leader may be one of them, and the log only grows through the leader.
-func (p *Peers) learn(theirs *bootstrap.Hello) {
+func (p *Peers) learn(theirs *startup.Hello) {
 	p.bootstrap.NoteStarted(theirs)
 	p.bootstrap.NoteAddresses(theirs)
 	told := p.bootstrap.NewerMembers(theirs)
@@ -180,8 +180,8 @@ func (p *Peers) addresses() map[string]string {
 
 // Both must end well within a handshake.
 const (
-	catchUpLimit = bootstrap.HandshakeTimeout / 4
-	admitLimit   = bootstrap.HandshakeTimeout / 2
+	catchUpLimit = startup.HandshakeTimeout / 4
+	admitLimit   = startup.HandshakeTimeout / 2
 )
 
 // catchUp reports whether this member knows all changes of the members that were made
@@ -200,7 +200,7 @@ const maxAdmissions = 64
 // empty storage. The place is its own when the log says so, not before.
 //
 // It returns after admitLimit, but the admission goes on: a dial alone may take longer.
-func (p *Peers) admit(theirs *bootstrap.Hello) error {
+func (p *Peers) admit(theirs *startup.Hello) error {
 	if p.admitting.Add(1) > maxAdmissions {
 		p.admitting.Add(-1)
 		return fmt.Errorf("admit %s: too many members are joining at once", theirs.Name)
@@ -221,7 +221,7 @@ func (p *Peers) admit(theirs *bootstrap.Hello) error {
 }
 
 // bind asks the leader to give a newcomer its place, if the newcomer still waits.
-func (p *Peers) bind(theirs *bootstrap.Hello) error {
+func (p *Peers) bind(theirs *startup.Hello) error {
 	// The request may arrive late. So it names the tenancy, which a roster from a peer lacks.
 	place := p.directory.Load().roster.Find(theirs.Name)
 	if place == nil || place.Since <= snapshot.FirstIndex {
@@ -241,8 +241,8 @@ func (p *Peers) bind(theirs *bootstrap.Hello) error {
 
 // stillWaits asks the sender of a hello whether it still waits for a place. A member that was
 // paused reads old hellos. Their sender may have been admitted and replaced since.
-func (p *Peers) stillWaits(ctx context.Context, theirs *bootstrap.Hello) error {
-	stream, answer, err := p.greet(ctx, theirs.Name, bootstrap.Asks)
+func (p *Peers) stillWaits(ctx context.Context, theirs *startup.Hello) error {
+	stream, answer, err := p.greet(ctx, theirs.Name, startup.Asks)
 	if err == nil {
 		_ = stream.Close() // it has answered
 	}

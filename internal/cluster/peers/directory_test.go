@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
@@ -48,7 +48,7 @@ func TestToldAddressDoesNotReplaceTheConfiguredOne(t *testing.T) {
 		time.Sleep(time.Second) // all streams come up
 		_ = n2.Close()          // or it could tell its true address again
 		said, _ := wire2.hellos.Load(purpose{Target: "n1", Frames: true})
-		h, err := bootstrap.DecodeHello(said.([]byte))
+		h, err := startup.DecodeHello(said.([]byte))
 		if err != nil {
 			t.Fatal(err)
 		}

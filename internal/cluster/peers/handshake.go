@@ -12,7 +12,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -26,34 +26,34 @@ import (
 // greet opens a stream to a member and shakes hands. It blocks at most
 // GreetLimit. The error is around ErrDiskLost when the peer says so. With an error
 // comes the answer of a peer that refuses, if there is one.
-func (p *Peers) greet(ctx context.Context, name string, why bootstrap.Purpose) (Stream, bootstrap.Hello, error) {
+func (p *Peers) greet(ctx context.Context, name string, why startup.Purpose) (Stream, startup.Hello, error) {
 	return p.greetWith(ctx, name, why, nil)
 }
 
 // greetWith is greet with a value for Hello.Diagnostics.
-func (p *Peers) greetWith(ctx context.Context, name string, why bootstrap.Purpose, diagnostics []byte) (Stream, bootstrap.Hello, error) {
-	ctx, cancel := p.life.Clock.WithTimeout(ctx, runqueue.Stretch(bootstrap.GreetLimit))
+func (p *Peers) greetWith(ctx context.Context, name string, why startup.Purpose, diagnostics []byte) (Stream, startup.Hello, error) {
+	ctx, cancel := p.life.Clock.WithTimeout(ctx, runqueue.Stretch(startup.GreetLimit))
 	defer cancel()
 	addr, err := p.Address(name)
 	if err != nil {
-		return nil, bootstrap.Hello{}, err
+		return nil, startup.Hello{}, err
 	}
 	if p.cfg.Dial == nil {
-		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: this member was opened without a Transport", name)
+		return nil, startup.Hello{}, fmt.Errorf("dial %s: this member was opened without a Transport", name)
 	}
 	stream, err := p.cfg.Dial(ctx, addr)
 	if err != nil {
-		return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+		return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
 	}
 	if checked, ok := stream.(certified); ok {
 		if err := checked.SpeaksFor(name, addr); err != nil {
 			_ = stream.Close() // the certificate is the error that matters
-			return nil, bootstrap.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+			return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
 		}
 	}
 	mine := p.bootstrap.Hello(name, why)
 	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
-	mine.WantsReport, mine.Diagnostics = why == bootstrap.AsksForReport && diagnostics == nil, diagnostics
+	mine.WantsReport, mine.Diagnostics = why == startup.AsksForReport && diagnostics == nil, diagnostics
 	answer, err := exchange(ctx, stream, &mine)
 	if err == nil {
 		err = mine.CheckAnswer(&answer, name)
@@ -72,25 +72,25 @@ func (p *Peers) greetWith(ctx context.Context, name string, why bootstrap.Purpos
 }
 
 // exchange says hello and takes the answer.
-func exchange(ctx context.Context, stream Stream, mine *bootstrap.Hello) (bootstrap.Hello, error) {
+func exchange(ctx context.Context, stream Stream, mine *startup.Hello) (startup.Hello, error) {
 	stop := context.AfterFunc(ctx, func() { _ = stream.Close() })
 	defer stop()
 	b, err := mine.Encode()
 	if err != nil {
-		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
+		return startup.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}
 	if err := stream.Send(b); err != nil {
-		return bootstrap.Hello{}, fmt.Errorf("send hello: %w", err)
+		return startup.Hello{}, fmt.Errorf("send hello: %w", err)
 	}
 	if b, err = stream.Recv(); err != nil {
-		return bootstrap.Hello{}, fmt.Errorf("receive hello: %w", err)
+		return startup.Hello{}, fmt.Errorf("receive hello: %w", err)
 	}
-	return bootstrap.DecodeHello(b)
+	return startup.DecodeHello(b)
 }
 
 // Ask meets a member without sending frames, as members that are not yet a
 // cluster do.
-func (p *Peers) Ask(ctx context.Context, name string) (answer bootstrap.Hello, err error) {
+func (p *Peers) Ask(ctx context.Context, name string) (answer startup.Hello, err error) {
 	err = p.life.Guard(func() (err error) { // each question has a goroutine of its own
 		answer, err = p.ask(ctx, name)
 		return err
@@ -101,12 +101,12 @@ func (p *Peers) Ask(ctx context.Context, name string) (answer bootstrap.Hello, e
 	return answer, err
 }
 
-func (p *Peers) ask(ctx context.Context, name string) (bootstrap.Hello, error) {
+func (p *Peers) ask(ctx context.Context, name string) (startup.Hello, error) {
 	addr, _ := p.Address(name) // greet says so if there is none
 	if !p.missing.wasAsked(name) {
 		p.loop.Explain(p.missing.note(name, addr, errNoAnswerYet))
 	}
-	stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+	stream, answer, err := p.greet(ctx, name, startup.Asks)
 	if err != nil && ctx.Err() != nil {
 		return answer, err // nobody waits for that member any more
 	}
@@ -135,7 +135,7 @@ func (p *Peers) Stuck(why string) {
 // AnyAnswer greets all others in InitialCluster at once, and reports whether an answer fits.
 // If a peer says that this member was removed, or is a second cluster, it returns that error.
 // It blocks at most GreetLimit.
-func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
+func (p *Peers) AnyAnswer(fits func(*startup.Hello) bool) (bool, error) {
 	ctx, cancel := context.WithCancelCause(p.life.Ctx)
 	defer cancel(nil)
 	var asking sync.WaitGroup
@@ -146,7 +146,7 @@ func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
 		}
 		asking.Go(func() {
 			_ = p.life.Guard(func() error { // it logs a panic, and that is no answer
-				stream, answer, err := p.greet(ctx, name, bootstrap.Asks)
+				stream, answer, err := p.greet(ctx, name, startup.Asks)
 				if err == nil {
 					_ = stream.Close() // it has answered
 				}
@@ -169,13 +169,13 @@ func (p *Peers) AnyAnswer(fits func(*bootstrap.Hello) bool) (bool, error) {
 
 // isVerdict reports whether a peer has refused this data directory, whatever InitialCluster names.
 func isVerdict(err error) bool {
-	return errors.Is(err, membership.ErrRemoved) || errors.Is(err, bootstrap.ErrSplit)
+	return errors.Is(err, membership.ErrRemoved) || errors.Is(err, startup.ErrSplit)
 }
 
 // Accept serves one stream of a peer: its hello, then its frames, until it ends.
 func (p *Peers) Accept(stream Stream) {
 	session := p.sessions.Add(1) // before the peer hears of it, and can open the next one
-	var theirs bootstrap.Hello
+	var theirs startup.Hello
 	err := p.life.Guard(func() (err error) {
 		theirs, err = p.welcome(stream)
 		switch {
@@ -188,15 +188,15 @@ func (p *Peers) Accept(stream Stream) {
 		}
 		return nil
 	})
-	if errors.Is(err, bootstrap.ErrSplit) {
+	if errors.Is(err, startup.ErrSplit) {
 		p.life.End(err) // it asks nobody itself, and grants locks that the first cluster has granted
-	} else if err != nil && !errors.Is(err, bootstrap.ErrTooEarly) && p.life.Ctx.Err() == nil {
+	} else if err != nil && !errors.Is(err, startup.ErrTooEarly) && p.life.Ctx.Err() == nil {
 		p.logFailure(&theirs, err)
 	}
 }
 
 // logFailure logs why a stream of a peer was refused, or has ended.
-func (p *Peers) logFailure(theirs *bootstrap.Hello, err error) {
+func (p *Peers) logFailure(theirs *startup.Hello, err error) {
 	why := err.Error()
 	why = strings.ToValidUTF8(why[:min(len(why), maxLine)], "")
 	if !p.logLimitFor(theirs.Name, err).isNew(why) {
@@ -245,25 +245,25 @@ const maxLine = 1000
 
 // welcome takes a peer's hello and answers it. The error is that of the
 // refusal, also when the peer has been told. The hello comes with that error, and with no other.
-func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
-	timer := p.life.Clock.AfterFunc(runqueue.Stretch(bootstrap.HandshakeTimeout), func() { _ = stream.Close() })
+func (p *Peers) welcome(stream Stream) (startup.Hello, error) {
+	timer := p.life.Clock.AfterFunc(runqueue.Stretch(startup.HandshakeTimeout), func() { _ = stream.Close() })
 	defer timer.Stop()
 	b, err := stream.Recv()
 	if err != nil {
-		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
+		return startup.Hello{}, p.missHello(err, !timer.Stop())
 	}
 	theirs, err := p.hellos.decode(stream, b)
 	if errors.Is(err, errUnread) {
-		return bootstrap.Hello{}, p.missHello(err, !timer.Stop())
+		return startup.Hello{}, p.missHello(err, !timer.Stop())
 	}
 	if err != nil {
-		return bootstrap.Hello{}, err
+		return startup.Hello{}, err
 	}
 	if theirs.Client != nil {
-		return bootstrap.Hello{}, p.answerClient(stream, &theirs)
+		return startup.Hello{}, p.answerClient(stream, &theirs)
 	}
 	// First: the place has the address that the certificate must fit.
-	answer, refused := bootstrap.Hello{}, p.lookForPlace(&theirs)
+	answer, refused := startup.Hello{}, p.lookForPlace(&theirs)
 	if refused == nil {
 		refused = p.speaksFor(stream, &theirs)
 	}
@@ -275,7 +275,7 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 		}
 	} else {
 		reason := observe.Certificate
-		if errors.Is(refused, bootstrap.ErrTooEarly) {
+		if errors.Is(refused, startup.ErrTooEarly) {
 			reason = observe.NotStarted
 		}
 		p.cfg.Recorder.PeerRefused(reason)
@@ -289,11 +289,11 @@ func (p *Peers) welcome(stream Stream) (bootstrap.Hello, error) {
 	}
 	answer = answer.For(&theirs)
 	if b, err = answer.Encode(); err != nil {
-		return bootstrap.Hello{}, fmt.Errorf("encode hello: %w", err)
+		return startup.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}
 	if err := stream.Send(b); err != nil && refused == nil { // the peer warns if it wanted the answer
 		p.life.Logger.Debug("peer connection closed", "peer", theirs.Name, "reason", err)
-		return bootstrap.Hello{}, nil
+		return startup.Hello{}, nil
 	}
 	if refused != nil {
 		_, _ = stream.Recv() // until the peer has read the answer and goes
@@ -318,7 +318,7 @@ func (p *Peers) missHello(why error, timedOut bool) error {
 }
 
 // errNotStarted refuses a peer for a moment: members start one after the other.
-var errNotStarted = fmt.Errorf("%w: this member is not started yet", bootstrap.ErrTooEarly)
+var errNotStarted = fmt.Errorf("%w: this member is not started yet", startup.ErrTooEarly)
 
 // certified is a stream that knows the certificate of its peer.
 type certified interface {
@@ -332,7 +332,7 @@ type certified interface {
 //
 // The address that is known here may be outdated. So this member still learns from a peer whose
 // certificate fits the address that it tells. That peer's next hello may then be accepted.
-func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
+func (p *Peers) speaksFor(stream Stream, theirs *startup.Hello) error {
 	checked, ok := stream.(certified)
 	if !ok {
 		return nil
@@ -347,36 +347,36 @@ func (p *Peers) speaksFor(stream Stream, theirs *bootstrap.Hello) error {
 		return nil
 	}
 	if addr == "" {
-		mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		mine := p.bootstrap.Hello(theirs.Name, startup.Asks)
 		return mine.Unknown(theirs)
 	}
 	if said != "" && checked.SpeaksFor(theirs.Name, said) == nil {
 		p.learn(theirs)
 	}
-	return certificateError{bootstrap.Refused("the certificate is not that of member %q: %v", theirs.Name, err)}
+	return certificateError{startup.Refused("the certificate is not that of member %q: %v", theirs.Name, err)}
 }
 
 // refuseCertificate tells a peer why its certificate is refused, or that it was removed.
 // The name of a removed member may be at another host by now, which its certificate lacks.
-func (p *Peers) refuseCertificate(theirs *bootstrap.Hello, why error) *bootstrap.Refusal {
-	loading := p.bootstrap.Loading()                                           // first: until it ends, the hello has old members
-	answer, _ := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs) // only its refusal is used
+func (p *Peers) refuseCertificate(theirs *startup.Hello, why error) *startup.Refusal {
+	loading := p.bootstrap.Loading()                                         // first: until it ends, the hello has old members
+	answer, _ := p.bootstrap.Hello(theirs.Name, startup.Asks).Answer(theirs) // only its refusal is used
 	if r := answer.Refusal; r != nil && r.Removed && !loading {
 		return r
 	}
-	return &bootstrap.Refusal{Text: why.Error()}
+	return &startup.Refusal{Text: why.Error()}
 }
 
 // reply is the answer to a peer's hello, and the error that its refusal says.
-func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+func (p *Peers) reply(theirs *startup.Hello) (startup.Hello, error) {
 	p.learn(theirs)
-	loading := p.bootstrap.Loading()                       // it may end before the hello is judged
-	mine := p.bootstrap.Hello(theirs.Name, bootstrap.Asks) // answer says the purpose
+	loading := p.bootstrap.Loading()                     // it may end before the hello is judged
+	mine := p.bootstrap.Hello(theirs.Name, startup.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)
 	loading = loading || p.bootstrap.Loading() || p.judgesByOldMembers(&mine, refused)
 	if loading || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
 		refused = errNotStarted
-		answer.Refusal = &bootstrap.Refusal{Text: refused.Error()}
+		answer.Refusal = &startup.Refusal{Text: refused.Error()}
 		return answer, refused
 	}
 	if errors.Is(refused, membership.ErrDiskLost) && mine.Members == nil {
@@ -384,18 +384,18 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 		answer.Refusal.Text = "its data directory is new, and it has not joined the cluster" // the peer logs this, so give no advice
 		return answer, errNotStarted
 	}
-	if errors.Is(refused, bootstrap.ErrPeerDiskLost) && theirs.Members == nil {
+	if errors.Is(refused, startup.ErrPeerDiskLost) && theirs.Members == nil {
 		caughtUp := p.catchUp()
-		mine = p.bootstrap.Hello(theirs.Name, bootstrap.Asks)
+		mine = p.bootstrap.Hello(theirs.Name, startup.Asks)
 		answer, refused = mine.Answer(theirs)
 		if answer.Refusal != nil {
 			answer.Refusal.Unsure = !caughtUp
 		}
-		if caughtUp && p.cfg.Readmit && errors.Is(refused, bootstrap.ErrPeerDiskLost) {
+		if caughtUp && p.cfg.Readmit && errors.Is(refused, startup.ErrPeerDiskLost) {
 			answer.Refusal, refused = p.readmit(theirs)
 		}
 	}
-	if errors.Is(refused, bootstrap.ErrVacant) {
+	if errors.Is(refused, startup.ErrVacant) {
 		answer, refused = p.fillPlace(theirs)
 	}
 	if refused == nil && p.isAboutToJoin(theirs) {
@@ -413,15 +413,15 @@ func (p *Peers) reply(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 // lookForPlace catches up before a follower calls a newcomer a stranger: the leader may have
 // made its place already. Strangers can cause this, so only one hello waits at a time.
 // If this member cannot tell, it returns a refusal that blames nobody.
-func (p *Peers) lookForPlace(theirs *bootstrap.Hello) error {
+func (p *Peers) lookForPlace(theirs *startup.Hello) error {
 	if !p.mayLackPlace(theirs) || p.asksLeader() || !p.mayLackPlace(theirs) { // the place may have come meanwhile
 		return nil
 	}
-	return fmt.Errorf("%w: this member could not reach a leader, and does not know whether %q is a member", bootstrap.ErrTooEarly, theirs.Name)
+	return fmt.Errorf("%w: this member could not reach a leader, and does not know whether %q is a member", startup.ErrTooEarly, theirs.Name)
 }
 
 // mayLackPlace reports whether a hello fits a newcomer of this cluster, whose name this follower does not know.
-func (p *Peers) mayLackPlace(theirs *bootstrap.Hello) bool {
+func (p *Peers) mayLackPlace(theirs *startup.Hello) bool {
 	known, boot := p.directory.Load().roster, p.cfg.Boot
 	fits := theirs.Members == nil && theirs.ClusterName == boot.ClusterName && theirs.Target == boot.Name
 	return fits && known.Find(theirs.Name) == nil && known.Voters() > 0 && !p.loop.Leader().Leads
@@ -440,11 +440,11 @@ func (p *Peers) asksLeader() bool {
 }
 
 // fillPlace admits a newcomer, and answers it.
-func (p *Peers) fillPlace(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+func (p *Peers) fillPlace(theirs *startup.Hello) (startup.Hello, error) {
 	admitted := p.admit(theirs)
-	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
-	if errors.Is(refused, bootstrap.ErrVacant) && admitted == nil {
-		refused = fmt.Errorf("%w: %s has not applied the admission yet", bootstrap.ErrTooEarly, p.cfg.Boot.Name)
+	answer, refused := p.bootstrap.Hello(theirs.Name, startup.Asks).Answer(theirs)
+	if errors.Is(refused, startup.ErrVacant) && admitted == nil {
+		refused = fmt.Errorf("%w: %s has not applied the admission yet", startup.ErrTooEarly, p.cfg.Boot.Name)
 		answer.Refusal.Text = refused.Error()
 	} else if refused != nil && admitted != nil {
 		refused = fmt.Errorf("%w: %v", refused, admitted) // an error of the newcomer's, and none of this member
@@ -459,7 +459,7 @@ func (p *Peers) fillPlace(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
 // isAboutToJoin reports whether an accepted peer is a newcomer that has not heard of its
 // admission. An initial member that has forgotten its cluster is none: a majority may need it.
 // Only the log tells the two apart: a roster from a peer does not say who votes.
-func (p *Peers) isAboutToJoin(theirs *bootstrap.Hello) bool {
+func (p *Peers) isAboutToJoin(theirs *startup.Hello) bool {
 	if theirs.Members != nil || p.directory.Load().roster.Find(theirs.Name) == nil {
 		return false
 	}
@@ -474,12 +474,12 @@ func (p *Peers) isAboutToJoin(theirs *bootstrap.Hello) bool {
 // confirmAdmission answers a newcomer after a majority has confirmed the members. It may have
 // been replaced and admitted again with the same id. If it joined by the first admission, it
 // would take that replacement for its end.
-func (p *Peers) confirmAdmission(theirs *bootstrap.Hello) (bootstrap.Hello, error) {
+func (p *Peers) confirmAdmission(theirs *startup.Hello) (startup.Hello, error) {
 	caughtUp := p.catchUp()
-	answer, refused := p.bootstrap.Hello(theirs.Name, bootstrap.Asks).Answer(theirs)
+	answer, refused := p.bootstrap.Hello(theirs.Name, startup.Asks).Answer(theirs)
 	if !caughtUp {
-		refused = fmt.Errorf("%w: no quorum has confirmed the membership of %q", bootstrap.ErrVacant, theirs.Name)
-		answer.Refusal = &bootstrap.Refusal{Text: refused.Error(), Vacant: true}
+		refused = fmt.Errorf("%w: no quorum has confirmed the membership of %q", startup.ErrVacant, theirs.Name)
+		answer.Refusal = &startup.Refusal{Text: refused.Error(), Vacant: true}
 	}
 	return answer, refused
 }
@@ -487,17 +487,17 @@ func (p *Peers) confirmAdmission(theirs *bootstrap.Hello) (bootstrap.Hello, erro
 // judgesByOldMembers reports whether this member takes itself for a second cluster, or a peer's
 // disk for lost, by members that are older than those in its storage. That is so while it
 // applies its log again.
-func (p *Peers) judgesByOldMembers(mine *bootstrap.Hello, refused error) bool {
-	ends := errors.Is(refused, bootstrap.ErrSplit) || errors.Is(refused, bootstrap.ErrPeerDiskLost)
+func (p *Peers) judgesByOldMembers(mine *startup.Hello, refused error) bool {
+	ends := errors.Is(refused, startup.ErrSplit) || errors.Is(refused, startup.ErrPeerDiskLost)
 	return ends && p.cfg.Stored != nil && mine.MembersAt < p.cfg.Stored.Index
 }
 
 // receiveFrames brings a peer's frames into the loop. What is not a frame of
 // that peer ends the stream, never the member.
-func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uint64) error {
+func (p *Peers) receiveFrames(stream Stream, theirs startup.Hello, session uint64) error {
 	o := p.outboxOf(&theirs)
 	if o == nil {
-		return formerMemberError{bootstrap.Refused("%q is not a member", theirs.Name)}
+		return formerMemberError{startup.Refused("%q is not a member", theirs.Name)}
 	}
 	defer context.AfterFunc(o.ctx, func() { _ = stream.Close() })()
 	id := p.bootstrap.Identity()
@@ -533,7 +533,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs bootstrap.Hello, session uin
 }
 
 // frameOf reads a frame, and refuses what does not belong on the stream that it came over.
-func (p *Peers) frameOf(b []byte, theirs *bootstrap.Hello, from, self uint64) (frame.Frame, error) {
+func (p *Peers) frameOf(b []byte, theirs *startup.Hello, from, self uint64) (frame.Frame, error) {
 	f, err := frame.Decode(b, p.cfg.Boot.Newest)
 	if err != nil {
 		return f, err

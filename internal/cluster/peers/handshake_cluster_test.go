@@ -15,7 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -117,8 +117,8 @@ func TestFounderThatAppliesItsOldLogIsNoSecondCluster(t *testing.T) {
 		defer func() { _ = stranger.Close() }()
 		n1 = startOn(t, network, "n1", disk(), both, slog.New(hold))
 		synctest.Wait()
-		answerTo(t, stranger, &bootstrap.Hello{
-			Protocol: bootstrap.NewestProtocol, Entries: 1, Target: "n1", MembersAt: 9,
+		answerTo(t, stranger, &startup.Hello{
+			Protocol: startup.NewestProtocol, Entries: 1, Target: "n1", MembersAt: 9,
 			Identity: storage.Identity{
 				Name: "n9", ClusterName: "raftlock", ClusterID: 8, Incarnation: 9, Started: true,
 				Members: map[string]storage.MemberID{"n1": {NodeID: 8, Incarnation: 8}, "n9": {NodeID: 9, Incarnation: 9}},
@@ -166,7 +166,7 @@ func TestNewcomerWaitsForAMemberThatAppliesItsOldLog(t *testing.T) {
 }
 
 // answerTo says a hello to its target, and returns the answer.
-func answerTo(t *testing.T, from raftlock.Transport, h *bootstrap.Hello) bootstrap.Hello {
+func answerTo(t *testing.T, from raftlock.Transport, h *startup.Hello) startup.Hello {
 	t.Helper()
 	stream, err := from.Dial(t.Context(), h.Target)
 	if err != nil {
@@ -183,7 +183,7 @@ func answerTo(t *testing.T, from raftlock.Transport, h *bootstrap.Hello) bootstr
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := bootstrap.DecodeHello(b)
+	answer, err := startup.DecodeHello(b)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,8 +203,8 @@ func TestStrangerLearnsNothingFromAMemberThatWaits(t *testing.T) {
 		}
 		n1, stranger := start("n1"), network.Transport("n9")
 		defer func() { _ = stranger.Close() }()
-		h := bootstrap.Hello{
-			Protocol: bootstrap.NewestProtocol, Entries: 1, Target: "n1", Addresses: map[string]string{"n9": "n9"},
+		h := startup.Hello{
+			Protocol: startup.NewestProtocol, Entries: 1, Target: "n1", Addresses: map[string]string{"n9": "n9"},
 			Identity: storage.Identity{Name: "n9", ClusterName: "raftlock", Incarnation: 9},
 		}
 		heard := answerTo(t, stranger, &h).Incarnation
@@ -231,8 +231,8 @@ func TestStrangerCausesFewQuestionsToTheLeader(t *testing.T) {
 		_, follower := c.roles()
 		stranger := c.network.Transport("n9")
 		defer func() { _ = stranger.Close() }()
-		h := bootstrap.Hello{
-			Protocol: bootstrap.NewestProtocol, Entries: 1, Target: follower,
+		h := startup.Hello{
+			Protocol: startup.NewestProtocol, Entries: 1, Target: follower,
 			Identity: storage.Identity{Name: "n9", ClusterName: "raftlock", Incarnation: 9},
 		}
 		begun := time.Now()

@@ -21,7 +21,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -50,7 +50,7 @@ func (r *recited) Recv() ([]byte, error) {
 // test speaks.
 type besieged struct {
 	node *testMember
-	n2   bootstrap.Hello
+	n2   startup.Hello
 	id   uint64 // of n2 in raft
 }
 
@@ -61,11 +61,11 @@ func newBesieged(tb testing.TB) *besieged {
 
 func newBesiegedOn(tb testing.TB, disk storage.Storage) *besieged {
 	tb.Helper()
-	b := &besieged{n2: bootstrap.Hello{
-		Protocol: bootstrap.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
+	b := &besieged{n2: startup.Hello{
+		Protocol: startup.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
 		Identity: storage.Identity{Name: "n2", Incarnation: 7, ClusterName: "c"},
 	}}
-	hello := b.says(bootstrap.Asks)
+	hello := b.says(startup.Asks)
 	var admitted atomic.Bool
 	n := startMember(tb, disk, func(context.Context, string) (Stream, error) {
 		if admitted.Load() {
@@ -88,9 +88,9 @@ func newBesiegedOn(tb testing.TB, disk storage.Storage) *besieged {
 }
 
 // says is the frames of a stream of n2: its hello for an purpose, then others.
-func (b *besieged) says(why bootstrap.Purpose, frames ...[]byte) [][]byte {
+func (b *besieged) says(why startup.Purpose, frames ...[]byte) [][]byte {
 	h := b.n2
-	h.Frames, h.Snapshot = why == bootstrap.SendsRaft, why == bootstrap.SendsSnapshot
+	h.Frames, h.Snapshot = why == startup.SendsRaft, why == startup.SendsSnapshot
 	first, err := h.Encode()
 	if err != nil {
 		panic(err) // strings and numbers
@@ -142,7 +142,7 @@ func (b *besieged) sign(said []byte) []byte {
 // overheard is a network on which nobody answers, and what was said there by those who
 // bring something.
 type overheard struct {
-	said chan bootstrap.Hello
+	said chan startup.Hello
 }
 
 func (o overheard) Dial(context.Context, string) (Stream, error) {
@@ -150,14 +150,14 @@ func (o overheard) Dial(context.Context, string) (Stream, error) {
 }
 
 // monologue is a dialler's end of such a stream.
-type monologue struct{ said chan bootstrap.Hello }
+type monologue struct{ said chan startup.Hello }
 
 func (m *monologue) Recv() ([]byte, error) { return nil, io.EOF }
 
 func (m *monologue) Close() error { return nil }
 
 func (m *monologue) Send(b []byte) error {
-	h, err := bootstrap.DecodeHello(b)
+	h, err := startup.DecodeHello(b)
 	if err == nil && h.CarriesData() {
 		m.said <- h
 	}
@@ -167,10 +167,10 @@ func (m *monologue) Send(b []byte) error {
 // Whoever brings something says where everybody is reached: the peer may hear of
 // some for the first time, and have to answer one of them before its log says more.
 func TestWhoBringsSomethingSaysAddresses(t *testing.T) {
-	network := overheard{said: make(chan bootstrap.Hello, 1)}
+	network := overheard{said: make(chan startup.Hello, 1)}
 	n := startMember(t, storage.NewMemoryStorage(), network.Dial)
 	n.addN2(t)
-	for _, why := range []bootstrap.Purpose{bootstrap.SendsRaft, bootstrap.SendsSnapshot} {
+	for _, why := range []startup.Purpose{startup.SendsRaft, startup.SendsSnapshot} {
 		if _, _, err := n.peers.greet(t.Context(), "n2", why); err == nil {
 			t.Fatal("nobody has answered")
 		}
@@ -220,7 +220,7 @@ func joinFrames(frames ...[]byte) (b []byte) {
 // serves it comes back, and the member goes on.
 func FuzzPeer(f *testing.F) {
 	b := newBesieged(f)
-	first := b.says(bootstrap.SendsRaft)[0]
+	first := b.says(startup.SendsRaft)[0]
 	f.Add(byte(0), joinFrames(first, []byte("what is this")))
 	f.Add(byte(0), joinFrames([]byte(`{"protocol":1,"entries":1,"name":"n2","target":"n1","members_at":"9","refusal":{"vacant":true}}`)))
 	for _, sample := range peerFrames() {
@@ -257,9 +257,9 @@ func FuzzPeer(f *testing.F) {
 		}
 		switch errandByte % 3 {
 		case 1:
-			frames = b.says(bootstrap.SendsRaft, frames...)
+			frames = b.says(startup.SendsRaft, frames...)
 		case 2:
-			frames = b.says(bootstrap.SendsSnapshot, frames...)
+			frames = b.says(startup.SendsSnapshot, frames...)
 		}
 		b.node.peers.Accept(&recited{frames: frames})
 		b.requireService(t)
@@ -314,7 +314,7 @@ func TestHelloOfAStrangerCostsLittle(t *testing.T) {
 }
 
 func TestHelloOfALargeClusterIsNotTooCostly(t *testing.T) {
-	h := bootstrap.Hello{Addresses: map[string]string{}}
+	h := startup.Hello{Addresses: map[string]string{}}
 	h.Members = map[string]storage.MemberID{}
 	for i := range 100 {
 		h.Name = fmt.Sprintf("%s%02d", strings.Repeat("<", 62), i)
@@ -325,7 +325,7 @@ func TestHelloOfALargeClusterIsNotTooCostly(t *testing.T) {
 	h.Target, h.ClusterName = h.Name, h.Name
 	said, err := h.Encode()
 	if err == nil {
-		_, err = bootstrap.DecodeHello(said)
+		_, err = startup.DecodeHello(said)
 	}
 	if err != nil {
 		t.Error(err)
@@ -337,13 +337,13 @@ func TestHelloOfALargeClusterIsNotTooCostly(t *testing.T) {
 // believes what they answer at the addresses that it knows.
 func TestNoHelloEndsAMemberThatHoldsData(t *testing.T) {
 	b := newBesieged(t)
-	mine := b.node.bootstrap.Hello("n2", bootstrap.Asks)
-	for name, forge := range map[string]func(*bootstrap.Hello){
-		"another disk": func(h *bootstrap.Hello) { h.Members["n1"] = storage.MemberID{NodeID: 5, Incarnation: 5} },
-		"replaced": func(h *bootstrap.Hello) {
+	mine := b.node.bootstrap.Hello("n2", startup.Asks)
+	for name, forge := range map[string]func(*startup.Hello){
+		"another disk": func(h *startup.Hello) { h.Members["n1"] = storage.MemberID{NodeID: 5, Incarnation: 5} },
+		"replaced": func(h *startup.Hello) {
 			h.Members["n1"], h.MembersAt = storage.MemberID{NodeID: 5, Incarnation: 5}, h.MembersAt+1
 		},
-		"removed": func(h *bootstrap.Hello) { delete(h.Members, "n1"); h.MembersAt++ },
+		"removed": func(h *startup.Hello) { delete(h.Members, "n1"); h.MembersAt++ },
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := b.n2
@@ -380,17 +380,17 @@ func (w *wrongCertificate) Send(frame []byte) error {
 // member, nor learns the numbers by which members know each other.
 func TestCertificateMustBeThatOfTheMember(t *testing.T) {
 	b := newBesieged(t)
-	stream := &wrongCertificate{recited: recited{frames: b.says(bootstrap.SendsRaft)}}
+	stream := &wrongCertificate{recited: recited{frames: b.says(startup.SendsRaft)}}
 	b.node.peers.Accept(stream)
 	if stream.asked != "somewhere" || len(stream.heard) != 1 {
 		t.Fatalf("asked for %q, %d answers", stream.asked, len(stream.heard))
 	}
-	answer, err := bootstrap.DecodeHello(stream.heard[0])
+	answer, err := startup.DecodeHello(stream.heard[0])
 	if err != nil || answer.Refusal == nil || answer.ClusterID != 0 || answer.Members != nil {
 		t.Errorf("the answer is %+v, %v", answer, err)
 	}
-	mine := b.node.bootstrap.Hello("n2", bootstrap.Asks)
-	if err := mine.CheckAnswer(&answer, "n2"); !errors.Is(err, bootstrap.ErrRefused) {
+	mine := b.node.bootstrap.Hello("n2", startup.Asks)
+	if err := mine.CheckAnswer(&answer, "n2"); !errors.Is(err, startup.ErrRefused) {
 		t.Errorf("the peer takes it for %v", err)
 	}
 }
@@ -410,7 +410,7 @@ func TestCertificateOfAStrangerOpensNothing(t *testing.T) {
 		}
 		stream := &wrongCertificate{recited: recited{frames: [][]byte{said}}}
 		n.peers.Accept(stream)
-		answer, err := bootstrap.DecodeHello(stream.heard[0])
+		answer, err := startup.DecodeHello(stream.heard[0])
 		if err != nil || answer.Refusal == nil || answer.Members != nil {
 			t.Errorf("%s: the answer is %+v, %v", name, answer, err)
 		}
@@ -424,8 +424,8 @@ func TestCertificateOfAStrangerOpensNothing(t *testing.T) {
 // have a replacement that it has not applied yet. So it must not end the newcomer.
 func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
-		start := bootstrap.New(boot, storage.Identity{
+		boot := &startup.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+		start := startup.New(boot, storage.Identity{
 			Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
 			Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, "n2": {NodeID: 2, Incarnation: 2}},
 		})
@@ -438,7 +438,7 @@ func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
 			{Name: "n1", Node: 1, Incarnation: 1, Voter: true}, {Name: "n2", Node: 2, Incarnation: 2, Voter: true},
 		}})
 
-		hello := bootstrap.New(boot, storage.Identity{Name: "n2", ClusterName: "c", Incarnation: 3}).Hello("n1", bootstrap.Asks)
+		hello := startup.New(boot, storage.Identity{Name: "n2", ClusterName: "c", Incarnation: 3}).Hello("n1", startup.Asks)
 		answer, _ := p.reply(&hello)
 		if r := answer.Refusal; r == nil || r.DiskLost && !r.Unsure {
 			t.Errorf("the refusal is %+v, although no majority was asked", r)
@@ -450,7 +450,7 @@ func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
 // founder has read its members, its hello says that it is alone. That hello must not end it,
 // even if the members are read while it answers.
 func TestStartingFounderIsNoSecondCluster(t *testing.T) {
-	boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+	boot := &startup.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
 	founder := storage.Identity{
 		Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
 		Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
@@ -458,20 +458,20 @@ func TestStartingFounderIsNoSecondCluster(t *testing.T) {
 	grown := &membership.Roster{Index: 9, Members: []membership.Member{
 		{Name: "n1", Node: 1, Incarnation: 1, Voter: true}, {Name: "n2", Node: 2, Incarnation: 2, Voter: true},
 	}}
-	foreign := bootstrap.New(boot, storage.Identity{
+	foreign := startup.New(boot, storage.Identity{
 		Name: "n2", ClusterName: "c", ClusterID: 8, Incarnation: 4, Started: true, Joined: true, JoinedAt: 5,
 		Members: map[string]storage.MemberID{"n1": {NodeID: 3, Incarnation: 3}, "n2": {NodeID: 4, Incarnation: 4}},
-	}).Hello("n1", bootstrap.SendsRaft)
+	}).Hello("n1", startup.SendsRaft)
 	life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
 	defer life.End(lifetime.ErrClosed)
 	idle := loop.New(loop.Config{Life: life})
 	for range 200 {
-		start := bootstrap.New(boot, founder)
+		start := startup.New(boot, founder)
 		p := New(Config{Life: life, Loop: idle, Bootstrap: start, Boot: boot})
 		var reading sync.WaitGroup
 		reading.Go(func() { start.SetMembers(grown) })
 		for i := 0; i < 50 && start.Loading(); i++ {
-			if _, err := p.reply(&foreign); errors.Is(err, bootstrap.ErrSplit) {
+			if _, err := p.reply(&foreign); errors.Is(err, startup.ErrSplit) {
 				t.Fatalf("the founder ends: %v", err)
 			}
 		}
@@ -486,21 +486,21 @@ func TestFounderThatDialsFromItsOldLogIsNoSecondCluster(t *testing.T) {
 		n1 := membership.Member{Name: "n1", Node: 1, Incarnation: 1, Voter: true}
 		alone := &membership.Roster{Index: 5, Members: []membership.Member{n1, {Name: "n2", Since: 5, Address: "n2"}}}
 		grown := &membership.Roster{Index: 9, Members: []membership.Member{n1, {Name: "n2", Node: 2, Incarnation: 2, Voter: true}}}
-		refusal, err := (&bootstrap.Hello{Refusal: &bootstrap.Refusal{DiskLost: true}}).Encode()
+		refusal, err := (&startup.Hello{Refusal: &startup.Refusal{DiskLost: true}}).Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
 		dial := func(context.Context, string) (Stream, error) { return &recited{frames: [][]byte{refusal}}, nil }
 		for stored, ends := range map[*membership.Roster]bool{grown: false, alone: true} {
-			boot := &bootstrap.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
-			start := bootstrap.New(boot, storage.Identity{
+			boot := &startup.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+			start := startup.New(boot, storage.Identity{
 				Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
 				Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
 			})
 			life := lifetime.New(boot.Clock, slog.New(slog.DiscardHandler))
 			New(Config{Life: life, Loop: loop.New(loop.Config{Life: life}), Bootstrap: start, Boot: boot, Stored: stored, Dial: dial}).AddPeers(alone)
 			time.Sleep(3 * maxRedial)
-			if why := context.Cause(life.Ctx); errors.Is(why, bootstrap.ErrSplit) != ends {
+			if why := context.Cause(life.Ctx); errors.Is(why, startup.ErrSplit) != ends {
 				t.Errorf("with the members of entry %d on its disk, the founder's error is %v", stored.Index, why)
 			}
 			life.End(lifetime.ErrClosed)

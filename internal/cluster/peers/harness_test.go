@@ -11,7 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -23,7 +23,7 @@ import (
 // testMember is a cluster of one, n1. Its address is "here".
 type testMember struct {
 	life      *lifetime.Lifetime
-	bootstrap *bootstrap.Bootstrap
+	bootstrap *startup.Bootstrap
 	loop      *loop.Loop
 	peers     *Peers
 	local     *localclient.Member
@@ -35,11 +35,11 @@ type testMember struct {
 func startMember(tb testing.TB, disk storage.Storage, dial func(context.Context, string) (Stream, error)) *testMember {
 	tb.Helper()
 	const tick, timeout = 50 * time.Millisecond, 30 * time.Second
-	boot := &bootstrap.Config{
+	boot := &startup.Config{
 		Name: "n1", ClusterName: "c", InitialCluster: map[string]string{"n1": "here"}, Storage: disk,
 		Newest: command.NewestFormat, NewTable: NewTable,
 	}
-	start, found, err := bootstrap.Open(boot)
+	start, found, err := startup.Open(boot)
 	if err == nil {
 		err = start.Run(tb.Context(), tick, nil, nil)
 	}

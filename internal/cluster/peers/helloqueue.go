@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 // helloTurns decodes one large hello at a time, and one small one. A stranger can send
@@ -41,14 +41,14 @@ var errUnread = errors.New("the connection was closed before its handshake was r
 
 // decode waits only while the stream is open. So the transport's limits on strangers bound the
 // queue. Otherwise a stranger who says hello and hangs up could keep it full.
-func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
+func (h helloTurns) decode(stream Stream, b []byte) (startup.Hello, error) {
 	queue := h.small
 	if len(b) > smallHello {
 		queue = h.large
 	}
 	defer queue.waiting.Add(-1)
 	if queue.waiting.Add(1) > queue.most {
-		return bootstrap.Hello{}, errors.New("too many concurrent handshakes")
+		return startup.Hello{}, errors.New("too many concurrent handshakes")
 	}
 	var gone <-chan struct{}
 	if w, ok := stream.(watched); ok {
@@ -57,8 +57,8 @@ func (h helloTurns) decode(stream Stream, b []byte) (bootstrap.Hello, error) {
 	select {
 	case queue.turn <- struct{}{}:
 	case <-gone:
-		return bootstrap.Hello{}, errUnread
+		return startup.Hello{}, errUnread
 	}
 	defer func() { <-queue.turn }()
-	return bootstrap.DecodeHello(b)
+	return startup.DecodeHello(b)
 }

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
 func TestLargeHellosTakeTurns(t *testing.T) {
 	b := newBesieged(t)
-	large := append(b.says(bootstrap.Asks)[0], strings.Repeat(" ", smallHello)...)
+	large := append(b.says(startup.Asks)[0], strings.Repeat(" ", smallHello)...)
 	answers := func(hello []byte) int {
 		stream := &wrongCertificate{recited: recited{frames: [][]byte{hello}}}
 		b.node.peers.Accept(stream)
@@ -34,7 +34,7 @@ func TestLargeHellosTakeTurns(t *testing.T) {
 	if answers(large) != 0 {
 		t.Error("large hellos pile up")
 	}
-	if answers(b.says(bootstrap.Asks)[0]) != 1 {
+	if answers(b.says(startup.Asks)[0]) != 1 {
 		t.Error("a small hello gets no answer")
 	}
 	<-turns.large.turn
@@ -76,7 +76,7 @@ func (l *leaving) Gone() <-chan struct{} { return l.gone }
 func TestHellosOfClosedConnectionsKeepNoMemberOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBesieged(t)
-		hello := b.says(bootstrap.Asks)[0]
+		hello := b.says(startup.Asks)[0]
 		queue, gone := b.node.peers.hellos.small, make(chan struct{})
 		queue.turn <- struct{}{}
 		for range queue.most {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
@@ -437,7 +437,7 @@ func TestHelloFromBeforeARestartChangesNothing(t *testing.T) {
 func (c *trio) outdatedHello(name string, p purpose) []byte {
 	c.t.Helper()
 	said, _ := c.wires[name].hellos.Load(p)
-	hello, err := bootstrap.DecodeHello(said.([]byte))
+	hello, err := startup.DecodeHello(said.([]byte))
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
@@ -24,8 +24,8 @@ func TestRefusedPeersAreLoggedOnceAMinute(t *testing.T) {
 		n := startMember(t, storage.NewMemoryStorage(), nil)
 		for i := range 150 {
 			for _, name := range []string{"n8", "n9"} {
-				h := bootstrap.Hello{
-					Protocol: bootstrap.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
+				h := startup.Hello{
+					Protocol: startup.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
 					Identity: storage.Identity{Name: name, Incarnation: 7, ClusterName: n.bootstrap.Identity().ClusterName},
 				}
 				b, err := h.Encode()
@@ -89,14 +89,14 @@ func TestStrangerHidesNoWarningAboutAMember(t *testing.T) {
 		stranger := *b
 		for i := range 2 * maxSaid {
 			stranger.n2.Name = fmt.Sprint("stranger", i)
-			b.node.peers.Accept(&wrongCertificate{recited: recited{frames: stranger.says(bootstrap.Asks)}})
+			b.node.peers.Accept(&wrongCertificate{recited: recited{frames: stranger.says(startup.Asks)}})
 		}
 		if b.node.log.count(stranger.n2.Name) != 0 {
 			t.Error("the stranger is logged without a limit")
 		}
-		b.node.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(bootstrap.Asks)}})
+		b.node.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(startup.Asks)}})
 		b.n2.Target = "n3"
-		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
+		b.node.peers.Accept(&recited{frames: b.says(startup.Asks)})
 		for _, reason := range []string{"the certificate is not that of member", "check the peer addresses"} {
 			if got := b.node.log.count(reason); got != 1 {
 				t.Errorf("%d lines say %q, want 1", got, reason)
@@ -120,8 +120,8 @@ func TestStrangerAtAnAddressHidesNoWarningAboutAMember(t *testing.T) {
 		if n.log.count(fmt.Sprintf("web-%d,", dials.Load())) != 0 {
 			t.Error("the stranger is logged without a limit")
 		}
-		n2 := besieged{n2: bootstrap.Hello{Identity: storage.Identity{Name: "n2"}}}
-		n.peers.Accept(&wrongCertificate{recited: recited{frames: n2.says(bootstrap.Asks)}})
+		n2 := besieged{n2: startup.Hello{Identity: storage.Identity{Name: "n2"}}}
+		n.peers.Accept(&wrongCertificate{recited: recited{frames: n2.says(startup.Asks)}})
 		if got := n.log.count("the certificate is not that of member"); got != 1 {
 			t.Errorf("%d lines say why n2 is refused, want 1", got)
 		}
@@ -144,10 +144,10 @@ func TestStrangerWithAMembersNameHidesNoOtherWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBesieged(t)
 		for i := range 2 * maxSaid {
-			b.node.peers.Accept(&impostor{recited{b.says(bootstrap.Asks)}, fmt.Sprintf("2001:db8::%x", i)})
+			b.node.peers.Accept(&impostor{recited{b.says(startup.Asks)}, fmt.Sprintf("2001:db8::%x", i)})
 		}
 		b.n2.Target = "n3"
-		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
+		b.node.peers.Accept(&recited{frames: b.says(startup.Asks)})
 		if got := b.node.log.count("check the peer addresses"); got != 1 {
 			t.Errorf("%d lines say why n2 is refused, want 1", got)
 		}
@@ -160,13 +160,13 @@ func TestStrangerWhoTellsAnAddressHidesNoWarningAboutAMember(t *testing.T) {
 		n := startMember(t, storage.NewMemoryStorage(), nil)
 		n.peers.cfg.Boot.InitialCluster["n1"] = "" // the default
 		n.addN2(t)
-		b := besieged{n2: bootstrap.Hello{Identity: storage.Identity{Name: "n1"}}}
+		b := besieged{n2: startup.Hello{Identity: storage.Identity{Name: "n1"}}}
 		for i := range 2 * maxSaid {
 			b.n2.Addresses = map[string]string{"n1": fmt.Sprint("web-1:", i)}
-			n.peers.Accept(&impostor{recited{b.says(bootstrap.Asks)}, "web-1"})
+			n.peers.Accept(&impostor{recited{b.says(startup.Asks)}, "web-1"})
 		}
 		b.n2.Name = "n2"
-		n.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(bootstrap.Asks)}})
+		n.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(startup.Asks)}})
 		if got := n.log.count("not somewhere"); got != 1 {
 			t.Errorf("%d lines say why n2 is refused, want 1", got)
 		}
@@ -184,7 +184,7 @@ func TestMemberThatHangsUpCausesNoWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBesieged(t)
 		b.node.peers.Accept(&hungUp{})
-		b.node.peers.Accept(&hungUp{recited{frames: b.says(bootstrap.Asks)}})
+		b.node.peers.Accept(&hungUp{recited{frames: b.says(startup.Asks)}})
 		if b.node.log.count("rejected or broken") != 0 {
 			t.Errorf("the log is %q", b.node.log.lines)
 		}
@@ -206,13 +206,13 @@ func (r *removedMeanwhile) Send([]byte) error {
 func TestRemovedMemberCausesNoWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBesieged(t)
-		b.node.peers.Accept(&removedMeanwhile{recited{frames: b.says(bootstrap.SendsRaft)}, func() {
+		b.node.peers.Accept(&removedMeanwhile{recited{frames: b.says(startup.SendsRaft)}, func() {
 			removal := membership.Change{Kind: membership.Remove, Name: "n2", Since: b.node.peers.directory.Load().roster.Find("n2").Since}
 			if f, _ := b.node.loop.ChangeMembers(t.Context(), &membership.Request{Change: removal}); f != nil {
 				t.Error(f.Message)
 			}
 		}})
-		b.node.peers.Accept(&recited{frames: b.says(bootstrap.SendsRaft)})
+		b.node.peers.Accept(&recited{frames: b.says(startup.SendsRaft)})
 		if log := &b.node.log; log.count("level=WARN") != 0 || log.count("is not a member") != 1 || log.count("was removed or replaced") != 1 {
 			t.Errorf("the log is %q", log.lines)
 		}
@@ -221,7 +221,7 @@ func TestRemovedMemberCausesNoWarning(t *testing.T) {
 
 // A removed member may also end just after its hello. Only a hello that waits too long is a fault.
 func TestHangingUpBeforeTheHelloIsReadCausesNoWarning(t *testing.T) {
-	for after, want := range map[time.Duration]int{0: 0, bootstrap.HandshakeTimeout + time.Millisecond: 1} {
+	for after, want := range map[time.Duration]int{0: 0, startup.HandshakeTimeout + time.Millisecond: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			n, gone := startMember(t, storage.NewMemoryStorage(), nil), make(chan struct{})
 			n.peers.hellos.small.turn <- struct{}{}
@@ -255,7 +255,7 @@ func TestStrangerWhoTellsOfARemovalCausesAWarning(t *testing.T) {
 		b := newBesieged(t)
 		b.n2.Incarnation, b.n2.MembersAt = 9, 1<<40
 		b.n2.Members = map[string]storage.MemberID{"n2": {NodeID: 9, Incarnation: 9}}
-		b.node.peers.Accept(&recited{frames: b.says(bootstrap.Asks)})
+		b.node.peers.Accept(&recited{frames: b.says(startup.Asks)})
 		if log := &b.node.log; log.count("a peer reports") != 0 || log.count("rejected or broken") != 1 {
 			t.Errorf("the log is %q", log.lines)
 		}

@@ -1,7 +1,7 @@
 package peers
 
 import (
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 )
 
@@ -9,7 +9,7 @@ import (
 // forms a cluster, and its InitialCluster only says whom to ask for its admission.
 type Manager interface {
 	// Attach is called once, before the member runs.
-	Attach(*loop.Loop, *bootstrap.Bootstrap)
+	Attach(*loop.Loop, *startup.Bootstrap)
 	// AddressOf returns where a member is now, or "" if it does not know. It must not block.
 	AddressOf(name string) string
 }

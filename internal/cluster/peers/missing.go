@@ -10,7 +10,7 @@ import (
 	"unicode"
 
 	"github.com/raftlock/raftlock/internal/base/sockerr"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -77,9 +77,9 @@ func causeOf(err error) string {
 	switch cause {
 	case context.DeadlineExceeded:
 		return "no answer"
-	case bootstrap.ErrRefused, bootstrap.ErrVacant, membership.ErrDiskLost, membership.ErrRemoved: // the peer's words stand around them
+	case startup.ErrRefused, startup.ErrVacant, membership.ErrDiskLost, membership.ErrRemoved: // the peer's words stand around them
 		text := err.Error()
-		if _, said, ok := strings.Cut(text, bootstrap.ErrRefused.Error()+": "); ok {
+		if _, said, ok := strings.Cut(text, startup.ErrRefused.Error()+": "); ok {
 			return said
 		}
 		return text

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/base/sockerr"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -31,10 +31,10 @@ type outbox struct {
 	name  string
 	id    uint64
 	peers *Peers
-	why   bootstrap.Purpose // SendsRaft, or SendsCalls
-	calls *outbox           // the other one, which runs while this one's stream is up; nil in that itself
-	peer  bootstrap.Hello   // as it answered; belongs to run
-	wake  chan struct{}     // room for one token; never closed
+	why   startup.Purpose // SendsRaft, or SendsCalls
+	calls *outbox         // the other one, which runs while this one's stream is up; nil in that itself
+	peer  startup.Hello   // as it answered; belongs to run
+	wake  chan struct{}   // room for one token; never closed
 
 	inbound inbound       // the streams from the same peer; unused in the outbox for calls
 	came    chan struct{} // has a token if the peer has opened one of them; never closed
@@ -86,9 +86,9 @@ const (
 )
 
 func newOutbox(p *Peers, name string, id uint64) *outbox {
-	o := &outbox{name: name, id: id, peers: p, why: bootstrap.SendsRaft, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
+	o := &outbox{name: name, id: id, peers: p, why: startup.SendsRaft, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
 	o.ctx, o.cancel = context.WithCancel(p.life.Ctx)
-	o.calls = &outbox{name: name, id: id, peers: p, why: bootstrap.SendsCalls, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
+	o.calls = &outbox{name: name, id: id, peers: p, why: startup.SendsCalls, wake: make(chan struct{}, 1), came: make(chan struct{}, 1)}
 	o.calls.ctx, o.calls.cancel = context.WithCancel(o.ctx)
 	return o
 }
@@ -106,7 +106,7 @@ func (o *outbox) closeAfterFlush() {
 		o.cancel()
 		return
 	}
-	o.peers.life.Clock.AfterFunc(bootstrap.HandshakeTimeout, o.cancel) // Send may be blocked
+	o.peers.life.Clock.AfterFunc(startup.HandshakeTimeout, o.cancel) // Send may be blocked
 	o.signal()
 }
 
@@ -271,10 +271,10 @@ func (o *outbox) connect(ctx context.Context) (Stream, error) {
 	o.empty(true)
 	begun := o.peers.life.Clock.Now()
 	stream, answer, err := o.peers.greet(ctx, o.name, o.why)
-	if sockerr.Is(err, syscall.ECONNREFUSED) && o.why == bootstrap.SendsRaft {
+	if sockerr.Is(err, syscall.ECONNREFUSED) && o.why == startup.SendsRaft {
 		o.peers.loop.DialRefused(o.id, o.peers.life.Clock.Now().Sub(begun))
 	}
-	if err == nil && o.why == bootstrap.SendsCalls && !answer.TakesCallsApart() {
+	if err == nil && o.why == startup.SendsCalls && !answer.TakesCallsApart() {
 		_ = stream.Close() // it was of no use
 		err = errors.New("the peer was rolled back to an older build")
 	}
@@ -349,7 +349,7 @@ func (o *outbox) runCalls(ctx context.Context) {
 
 // markUp tells the loop that the stream is up.
 func (o *outbox) markUp(end context.CancelFunc) {
-	raft, calls := o.why == bootstrap.SendsRaft, o.why == bootstrap.SendsCalls || !o.peer.TakesCallsApart()
+	raft, calls := o.why == startup.SendsRaft, o.why == startup.SendsCalls || !o.peer.TakesCallsApart()
 	o.mu.Lock()
 	o.mu.up, o.mu.greeting, o.mu.apart, o.mu.end = true, false, !calls, end
 	if !calls {
@@ -389,7 +389,7 @@ func (o *outbox) markDown() {
 	o.peers.loop.DoInOrder(func(r *replica.Replica) { // behind the answers that have come
 		r.Unsent(unsent...)
 		if !o.hasSuccessor() {
-			r.OutboundDown(o.id, replica.Cargo{Raft: o.why == bootstrap.SendsRaft, Calls: calls})
+			r.OutboundDown(o.id, replica.Cargo{Raft: o.why == startup.SendsRaft, Calls: calls})
 		}
 	})
 }

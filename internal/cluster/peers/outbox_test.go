@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -322,7 +322,7 @@ func (s *agreeing) Send(b []byte) error {
 		return nil
 	}
 	s.greeted = true
-	h, err := bootstrap.DecodeHello(b)
+	h, err := startup.DecodeHello(b)
 	if err != nil {
 		return err
 	}

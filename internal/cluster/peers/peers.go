@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -29,9 +29,9 @@ type Stream interface {
 type Config struct {
 	Life      *lifetime.Lifetime
 	Loop      *loop.Loop
-	Bootstrap *bootstrap.Bootstrap
+	Bootstrap *startup.Bootstrap
 	// Boot has the member's name, the configured addresses, its storage and its format.
-	Boot *bootstrap.Config
+	Boot *startup.Config
 	// Stored is the members as the storage knew them at the start; nil if it knew none.
 	Stored *membership.Roster
 	// Dial opens a stream; see raftlock.Transport. It is nil if the member has no network.
@@ -54,7 +54,7 @@ type Peers struct {
 	cfg       Config
 	life      *lifetime.Lifetime
 	loop      *loop.Loop
-	bootstrap *bootstrap.Bootstrap
+	bootstrap *startup.Bootstrap
 
 	directory atomic.Pointer[directory] // never nil
 	sessions  atomic.Uint64             // numbers the streams that peers open
@@ -113,7 +113,7 @@ func (p *Peers) ClientAddress(name string) string {
 }
 
 // met notes where the sender of an accepted hello serves clients. It may be no member any more.
-func (p *Peers) met(theirs *bootstrap.Hello) {
+func (p *Peers) met(theirs *startup.Hello) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.clients[theirs.Incarnation] = theirs.ClientAddress
@@ -130,7 +130,7 @@ func (p *Peers) forgetClients(now *membership.Roster) {
 
 // outboxOf returns the way to the sender of a hello, or nil if that is no member. The name
 // alone does not tell: the member may have been replaced since its hello was accepted.
-func (p *Peers) outboxOf(theirs *bootstrap.Hello) *outbox {
+func (p *Peers) outboxOf(theirs *startup.Hello) *outbox {
 	d := p.directory.Load()
 	if m := d.roster.Find(theirs.Name); m == nil || m.Incarnation != theirs.Incarnation {
 		return nil

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -19,7 +19,7 @@ type serving struct {
 }
 
 func (s serving) Send(b []byte) error {
-	if h, err := bootstrap.DecodeHello(b); err == nil {
+	if h, err := startup.DecodeHello(b); err == nil {
 		h.ClientAddress = s.at
 		b, _ = h.Encode() // it was just decoded
 	}

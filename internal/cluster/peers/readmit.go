@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -29,13 +29,13 @@ type readmissions struct {
 }
 
 // readmit answers a known name with an empty disk. The answer always makes it ask again.
-func (p *Peers) readmit(theirs *bootstrap.Hello) (*bootstrap.Refusal, error) {
+func (p *Peers) readmit(theirs *startup.Hello) (*startup.Refusal, error) {
 	why := cmp.Or(p.emptyPlace(theirs), errors.New("it may join now"))
-	refused := fmt.Errorf("%w: member %q waits to be readmitted with an empty data directory: %v", bootstrap.ErrTooEarly, theirs.Name, why)
-	return &bootstrap.Refusal{Text: refused.Error(), Vacant: true}, refused
+	refused := fmt.Errorf("%w: member %q waits to be readmitted with an empty data directory: %v", startup.ErrTooEarly, theirs.Name, why)
+	return &startup.Refusal{Text: refused.Error(), Vacant: true}, refused
 }
 
-func (p *Peers) emptyPlace(theirs *bootstrap.Hello) error {
+func (p *Peers) emptyPlace(theirs *startup.Hello) error {
 	made, now := &p.readmissions, p.life.Clock.Now()
 	if !made.mu.TryLock() {
 		return errors.New("another readmission is under way")
@@ -70,7 +70,7 @@ func (p *Peers) emptyPlace(theirs *bootstrap.Hello) error {
 }
 
 // lostPlace returns the place that a leader may empty for a newcomer now.
-func lostPlace(seen replica.Contacts, theirs *bootstrap.Hello, recent map[string]time.Time) (*membership.Member, error) {
+func lostPlace(seen replica.Contacts, theirs *startup.Hello, recent map[string]time.Time) (*membership.Member, error) {
 	place := seen.Roster.Find(theirs.Name)
 	switch {
 	case !seen.Leads:

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
@@ -24,7 +24,7 @@ func TestOnlyASilentMemberLosesItsPlace(t *testing.T) {
 			{Name: "n1", Node: 1, Incarnation: 1, Voter: true}, {Name: "n2", Node: 2, Incarnation: 2, Voter: true},
 		}}}
 		change(&seen)
-		_, err := lostPlace(seen, &bootstrap.Hello{Identity: storage.Identity{Name: "n1", Incarnation: 9}}, nil)
+		_, err := lostPlace(seen, &startup.Hello{Identity: storage.Identity{Name: "n1", Incarnation: 9}}, nil)
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -15,7 +15,7 @@ import (
 // AskForReport asks a member how it is. An older build answers with an empty report. The
 // error is a short text for people.
 func (p *Peers) AskForReport(ctx context.Context, name string) ([]byte, error) {
-	stream, answer, err := p.greet(ctx, name, bootstrap.AsksForReport)
+	stream, answer, err := p.greet(ctx, name, startup.AsksForReport)
 	if err != nil {
 		return nil, errors.New(plainly(err))
 	}
@@ -25,7 +25,7 @@ func (p *Peers) AskForReport(ctx context.Context, name string) ([]byte, error) {
 
 // SendDiagnostics returns what Config.Diagnose returns at another member. An older build's answer is empty.
 func (p *Peers) SendDiagnostics(ctx context.Context, name string, request []byte) ([]byte, error) {
-	stream, answer, err := p.greetWith(ctx, name, bootstrap.AsksForReport, request)
+	stream, answer, err := p.greetWith(ctx, name, startup.AsksForReport, request)
 	if err != nil {
 		return nil, err
 	}
@@ -34,7 +34,7 @@ func (p *Peers) SendDiagnostics(ctx context.Context, name string, request []byte
 }
 
 // observe counts a refusal, or adds to the answer what the peer has asked for.
-func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
+func (p *Peers) observe(theirs, answer *startup.Hello, refused error) {
 	switch r := answer.Refusal; {
 	case r == nil && theirs.WantsReport:
 		answer.Report, _ = p.cfg.Report() // without one, the peer says that it has none
@@ -45,7 +45,7 @@ func (p *Peers) observe(theirs, answer *bootstrap.Hello, refused error) {
 		p.cfg.Recorder.PeerRefused(observe.DiskLost)
 	case r.Removed:
 		p.cfg.Recorder.PeerRefused(observe.Removed)
-	case r.Vacant || errors.Is(refused, bootstrap.ErrTooEarly):
+	case r.Vacant || errors.Is(refused, startup.ErrTooEarly):
 		p.cfg.Recorder.PeerRefused(observe.NotStarted)
 	default:
 		p.cfg.Recorder.PeerRefused(observe.Mismatch)

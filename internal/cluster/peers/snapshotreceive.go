@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
@@ -68,10 +68,10 @@ func (in *incoming) release() {
 
 // receiveSnapshot takes a snapshot over a stream of a peer. What goes wrong ends
 // the stream, never the member.
-func (p *Peers) receiveSnapshot(stream Stream, theirs *bootstrap.Hello) error {
+func (p *Peers) receiveSnapshot(stream Stream, theirs *startup.Hello) error {
 	o := p.outboxOf(theirs)
 	if o == nil {
-		return formerMemberError{bootstrap.Refused("%q is not a member", theirs.Name)}
+		return formerMemberError{startup.Refused("%q is not a member", theirs.Name)}
 	}
 	ctx, cancel := context.WithCancel(o.ctx)
 	defer cancel()
@@ -140,11 +140,11 @@ func (p *Peers) checkOffer(m *raftpb.Message) error {
 	case err != nil:
 		return err
 	case m.GetTerm() < st.Term:
-		return bootstrap.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
+		return startup.Refused("snapshot of term %d in term %d", m.GetTerm(), st.Term)
 	case st.Installing && index > st.Commit:
-		return transferError{bootstrap.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")}
+		return transferError{startup.Refused("the previous snapshot is not installed yet: if this repeats, check this member's disk")}
 	case st.DiskHangs && index > st.Commit:
-		return transferError{bootstrap.Refused("a write to the log has stalled: check this member's disk")}
+		return transferError{startup.Refused("a write to the log has stalled: check this member's disk")}
 	}
 	return nil
 }

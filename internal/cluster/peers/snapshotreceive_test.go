@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
@@ -183,7 +183,7 @@ func (b *besieged) sendSnapshot(t *testing.T, index uint64, conf snapshot.Conf) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.node.peers.Accept(&recited{frames: b.says(bootstrap.SendsSnapshot, offer, file.Bytes())})
+	b.node.peers.Accept(&recited{frames: b.says(startup.SendsSnapshot, offer, file.Bytes())})
 	return header
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -93,7 +93,7 @@ func (p *Peers) transfer(ctx context.Context, name string, m *raftpb.Message) er
 		return fmt.Errorf("%w: snapshot %d is empty", replica.ErrCorruptSnapshot, index)
 	}
 	err = p.transferFile(ctx, name, &frame.Offer{Size: uint64(file.Size()), Message: m}, file)
-	if errors.Is(err, bootstrap.ErrRefused) { // is it the receiver, or the snapshot?
+	if errors.Is(err, startup.ErrRefused) { // is it the receiver, or the snapshot?
 		if damage := checkFile(ctx, file, index); damage != nil && ctx.Err() == nil {
 			return fmt.Errorf("%w: snapshot %d: %w", replica.ErrCorruptSnapshot, index, damage)
 		}
@@ -118,7 +118,7 @@ func checkFile(ctx context.Context, file storage.SnapshotFile, index uint64) err
 }
 
 func (p *Peers) transferFile(ctx context.Context, name string, o *frame.Offer, file storage.SnapshotFile) error {
-	stream, _, err := p.greet(ctx, name, bootstrap.SendsSnapshot)
+	stream, _, err := p.greet(ctx, name, startup.SendsSnapshot)
 	if err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (s *snapshotSender) answer() error {
 	s.done = a.Done
 	s.progress()
 	if a.Refusal != "" {
-		return bootstrap.Refused("by the receiver: %s", a.Refusal)
+		return startup.Refused("by the receiver: %s", a.Refusal)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -96,7 +96,7 @@ func TestSnapshotSenderFails(t *testing.T) {
 	none := func() {}
 	peer := &scriptedPeer{t: t, size: 10, refuse: "no space left"}
 	err := (&snapshotSender{stream: peer, progress: none}).run(nil, strings.NewReader("0123456789"))
-	if !errors.Is(err, bootstrap.ErrRefused) || !strings.Contains(err.Error(), "no space left") || peer.got.Len() > 0 {
+	if !errors.Is(err, startup.ErrRefused) || !strings.Contains(err.Error(), "no space left") || peer.got.Len() > 0 {
 		t.Errorf("refused: %v, after %d bytes", err, peer.got.Len())
 	}
 	broken := fmt.Errorf("read error")
@@ -164,7 +164,7 @@ func hearEarlyRefusal(t *testing.T, room int) {
 		t.Fatalf("refused after %d bytes: %v", s.came, err)
 	}
 	s.end(err)
-	if err := <-ended; !errors.Is(err, bootstrap.ErrRefused) {
+	if err := <-ended; !errors.Is(err, startup.ErrRefused) {
 		t.Errorf("the sender hears %v", err)
 	}
 }
@@ -203,7 +203,7 @@ func TestSnapshotPassesAStreamWithLittleRoom(t *testing.T) {
 // The receiver chooses the text of its refusal, and must not choose how long a line is.
 func TestRefusalOfASnapshotIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		refusal, err := (&bootstrap.Hello{Refusal: &bootstrap.Refusal{Text: strings.Repeat("x", 1<<19)}}).Encode()
+		refusal, err := (&startup.Hello{Refusal: &startup.Refusal{Text: strings.Repeat("x", 1<<19)}}).Encode()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -21,7 +21,7 @@ func (p *Peers) keepDialing(ctx context.Context, name string) {
 			return
 		case <-timer.C:
 		}
-		stream, _, err := p.greet(ctx, name, bootstrap.Asks)
+		stream, _, err := p.greet(ctx, name, startup.Asks)
 		switch {
 		case errors.Is(err, membership.ErrDiskLost), errors.Is(err, membership.ErrRemoved):
 			p.life.End(err)

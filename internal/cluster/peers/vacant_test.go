@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/storage"
 )
@@ -25,15 +25,15 @@ func (l *listening) Send(frame []byte) error {
 }
 
 // claimN2 says the hello of an empty n2. It takes only names to do so.
-func claimN2(t *testing.T, n *testMember, incarnation uint64) bootstrap.Hello {
+func claimN2(t *testing.T, n *testMember, incarnation uint64) startup.Hello {
 	t.Helper()
-	b := besieged{n2: bootstrap.Hello{
-		Protocol: bootstrap.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
+	b := besieged{n2: startup.Hello{
+		Protocol: startup.NewestProtocol, Entries: int(command.NewestFormat), Target: "n1",
 		Identity: storage.Identity{Name: "n2", Incarnation: incarnation, ClusterName: "c"},
 	}}
-	stream := &listening{recited: recited{frames: b.says(bootstrap.Asks)}}
+	stream := &listening{recited: recited{frames: b.says(startup.Asks)}}
 	n.peers.Accept(stream)
-	answer, err := bootstrap.DecodeHello(stream.answer)
+	answer, err := startup.DecodeHello(stream.answer)
 	if err != nil {
 		t.Error(err)
 	}
@@ -68,7 +68,7 @@ func TestHellosDoNotPileUpDials(t *testing.T) {
 		if open := dials.Load(); open > 100 {
 			t.Errorf("%d dials go on after all hellos were answered", open)
 		}
-		time.Sleep(bootstrap.GreetLimit)
+		time.Sleep(startup.GreetLimit)
 		if left := n.peers.admitting.Load(); left != 0 {
 			t.Errorf("%d admissions still count", left)
 		}

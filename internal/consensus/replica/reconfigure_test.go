@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -551,7 +551,7 @@ func (l *harness) cutPower(n *testNode) {
 	}
 	id.Started = true
 	disk := foundDisk{found: storage.Recovered{Identity: id, Snapshot: snapshot.GetMetadata(), Hard: hard, Entries: entries}}
-	_, found, err := bootstrap.Open(&bootstrap.Config{Name: id.Name, InitialCluster: names, Storage: disk})
+	_, found, err := startup.Open(&startup.Config{Name: id.Name, InitialCluster: names, Storage: disk})
 	if err == nil {
 		n.log, err = found.Log(*id)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/raftlog"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -19,7 +19,7 @@ import (
 // vote in a term, and returns the answer that leaves when all is written.
 func voteFor(t *testing.T, disk *storage.MemoryStorage, candidate, term uint64) (granted bool) {
 	t.Helper()
-	start, known, err := bootstrap.Open(&bootstrap.Config{
+	start, known, err := startup.Open(&startup.Config{
 		Name: "n1", ClusterName: "c", InitialCluster: map[string]string{"n1": "a", "n2": "b", "n3": "c"}, Storage: disk, Newest: command.NewestFormat,
 	})
 	if err != nil {

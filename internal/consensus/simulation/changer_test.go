@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -210,10 +210,10 @@ func (g *simChanger) admit(m *simMember) {
 
 // join makes an empty member one of a running cluster, by what its host tells it.
 func (m *simMember) join(host *simMember, incarnation uint64) {
-	theirs := host.bootstrap.Hello(m.name, bootstrap.Asks)
+	theirs := host.bootstrap.Hello(m.name, startup.Asks)
 	m.configure(membership.Names(theirs.Members))
 	m.write(storage.Identity{Name: m.name, ClusterName: m.cfg.ClusterName, Incarnation: incarnation}, func(id storage.Identity) error {
-		return bootstrap.New(&m.cfg, id).Join(id, &theirs)
+		return startup.New(&m.cfg, id).Join(id, &theirs)
 	})
 	m.node = incarnation
 	m.boot()

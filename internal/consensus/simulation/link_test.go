@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -28,8 +28,8 @@ type simLink struct {
 	from *simMember
 	to   uint64
 	name string
-	why  bootstrap.Purpose // SendsRaft, or SendsCalls
-	twin *simLink          // the other one of the two ways to a member
+	why  startup.Purpose // SendsRaft, or SendsCalls
+	twin *simLink        // the other one of the two ways to a member
 
 	epoch    int // counts the streams, and their ends
 	up       bool
@@ -86,7 +86,7 @@ func (l *simLink) dial() {
 }
 
 func (l *simLink) dialFailed(err error, roundTrip time.Duration) {
-	if errors.Is(err, syscall.ECONNREFUSED) && l.why == bootstrap.SendsRaft {
+	if errors.Is(err, syscall.ECONNREFUSED) && l.why == startup.SendsRaft {
 		l.from.inOrder(func(r *replica.Replica) error { r.DialRefused(l.to, roundTrip); return nil })
 	}
 	l.greeting, l.queue, l.refused = false, frame.Frame{}, err
@@ -116,7 +116,7 @@ func (l *simLink) greet() error {
 		return err
 	}
 	if b.links[a.node] == nil {
-		return bootstrap.Refused("%q is not a member", a.name)
+		return startup.Refused("%q is not a member", a.name)
 	}
 	b.sessions++
 	session := b.sessions
@@ -139,11 +139,11 @@ func (l *simLink) greet() error {
 }
 
 // meets is the exchange of hellos between two members that run.
-func (m *simMember) meets(b *simMember, why bootstrap.Purpose) (bootstrap.Hello, error) {
+func (m *simMember) meets(b *simMember, why startup.Purpose) (startup.Hello, error) {
 	mine := m.bootstrap.Hello(b.name, why)
 	mine.Addresses = m.addresses()
 	b.hear(&mine)
-	theirs := b.bootstrap.Hello(m.name, bootstrap.Asks)
+	theirs := b.bootstrap.Hello(m.name, startup.Asks)
 	answer, _ := theirs.Answer(&mine)
 	answer.Addresses = b.addresses()
 	if err := mine.CheckAnswer(&answer, b.name); err != nil {
@@ -163,7 +163,7 @@ func (m *simMember) addresses() map[string]string {
 }
 
 // hear is Node.hear: the loop has taken the news when the hello goes on.
-func (m *simMember) hear(theirs *bootstrap.Hello) {
+func (m *simMember) hear(theirs *startup.Hello) {
 	if told := m.bootstrap.NewerMembers(theirs); told != nil && m.r.LearnMembers(told) {
 		for _, l := range m.addPeers(m.r.KnownMembers()) {
 			l.part()
@@ -285,7 +285,7 @@ func (l *simLink) breakStream() {
 }
 
 func (l *simLink) cargo() replica.Cargo {
-	return replica.Cargo{Raft: l.why == bootstrap.SendsRaft, Calls: l.why == bootstrap.SendsCalls}
+	return replica.Cargo{Raft: l.why == startup.SendsRaft, Calls: l.why == startup.SendsCalls}
 }
 
 // part ends the way to a peer that is no member any more, when it has taken what
@@ -378,7 +378,7 @@ func (t *simTransfer) begin() {
 		t.end(errors.New("nobody answers"))
 		return
 	}
-	if _, err := a.meets(b, bootstrap.SendsSnapshot); err != nil {
+	if _, err := a.meets(b, startup.SendsSnapshot); err != nil {
 		t.end(err)
 		return
 	}

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/cluster/bootstrap"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -27,7 +27,7 @@ type simMember struct {
 	name   string
 	number int
 	node   uint64 // 0 until it has a place
-	cfg    bootstrap.Config
+	cfg    startup.Config
 	disk   *simDisk
 	clock  simClock
 
@@ -41,7 +41,7 @@ type simMember struct {
 
 	r         *replica.Replica
 	log       *raft.MemoryStorage
-	bootstrap *bootstrap.Bootstrap
+	bootstrap *startup.Bootstrap
 	known     *membership.Roster // whom it speaks with
 	links     map[uint64]*simLink
 	sessions  uint64
@@ -121,7 +121,7 @@ func (m *simMember) empty() {
 }
 
 func (m *simMember) configure(names []string) {
-	m.cfg = bootstrap.Config{
+	m.cfg = startup.Config{
 		Name: m.name, ClusterName: "raftlock", Storage: m.disk.hold, InitialCluster: map[string]string{},
 		Newest: command.NewestFormat, NewTable: raftlock.NewStateMachine,
 	}
@@ -168,7 +168,7 @@ func (m *simMember) write(bare storage.Identity, grow func(storage.Identity) err
 func (m *simMember) boot() {
 	m.life++
 	m.cfg.Storage = m.disk.hold
-	start, found, err := bootstrap.Open(&m.cfg)
+	start, found, err := startup.Open(&m.cfg)
 	if err == nil {
 		err = found.CheckNames(&m.cfg)
 	}
@@ -184,7 +184,7 @@ func (m *simMember) boot() {
 	m.turn()
 }
 
-func (m *simMember) start(id storage.Identity, found *bootstrap.Recovered) {
+func (m *simMember) start(id storage.Identity, found *startup.Recovered) {
 	var err error
 	m.log, err = found.Log(id)
 	m.check(err)
@@ -378,8 +378,8 @@ func (m *simMember) addPeers(now *membership.Roster) (parted []*simLink) {
 	for i := range now.Members {
 		rec := &now.Members[i]
 		if rec.Node != 0 && rec.Node != m.node && m.links[rec.Node] == nil {
-			l := &simLink{s: m.s, from: m, to: rec.Node, name: rec.Name, why: bootstrap.SendsRaft}
-			l.twin = &simLink{s: m.s, from: m, to: rec.Node, name: rec.Name, why: bootstrap.SendsCalls, twin: l}
+			l := &simLink{s: m.s, from: m, to: rec.Node, name: rec.Name, why: startup.SendsRaft}
+			l.twin = &simLink{s: m.s, from: m, to: rec.Node, name: rec.Name, why: startup.SendsCalls, twin: l}
 			m.links[rec.Node] = l
 			l.dial()
 			l.twin.dial()

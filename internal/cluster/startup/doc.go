@@ -1,6 +1,6 @@
-// Package bootstrap starts a member: who it is, who may talk to it, and the first start.
+// Package startup starts a member: who it is, who may talk to it, and the first start.
 //
-//	b, found, err := bootstrap.Open(&cfg)    // recovery.go: read the disk
+//	b, found, err := startup.Open(&cfg)    // disk.go: read the disk
 //	err = found.CheckNames(&cfg)             // does InitialCluster fit it?
 //	err = b.Run(ctx, pause, ask, stuck)      // bootstrap.go: agree on a cluster, if there is none
 //	log, err := found.Log(b.Identity())
@@ -25,4 +25,4 @@
 //     several members, nothing tells which is the second. A wrong address must not stop a cluster.
 //   - Only in that case does a member believe a peer that has dialed it. A wiped founder knows
 //     no other member. If it ignored strangers, it would go on granting locks that are held.
-package bootstrap
+package startup

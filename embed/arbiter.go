@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/join/instance"
 )
 
 // With an arbiter, Join, Secret and DataDir are optional. This file has what takes their places.

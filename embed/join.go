@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
+	"github.com/raftlock/raftlock/internal/join/instance"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 

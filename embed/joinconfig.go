@@ -13,9 +13,9 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
-	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/parse"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
 // validateJoin is validate with Join.

@@ -19,11 +19,11 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
-	"github.com/raftlock/raftlock/internal/adapter/tunnel"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/join/tunnel"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/metrics"
 )

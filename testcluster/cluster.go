@@ -11,9 +11,9 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/history"
-	"github.com/raftlock/raftlock/internal/adapter/instance"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/join/instance"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )

@@ -13,12 +13,12 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/adapter/instance"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
-	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/instance"
+	"github.com/raftlock/raftlock/internal/join/operator"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 	"github.com/raftlock/raftlock/metrics"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
 	"github.com/raftlock/raftlock/internal/adapter/recovery"
+	"github.com/raftlock/raftlock/internal/join/operator"
 )
 
 func backupCommand() *cobra.Command {

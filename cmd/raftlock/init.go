@@ -12,9 +12,10 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
-	"github.com/raftlock/raftlock/internal/adapter/protocol"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/bootstrap"
+	"github.com/raftlock/raftlock/internal/join/operator"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
 type initFlags struct {
@@ -67,7 +68,7 @@ func (i *initFlags) run(cmd *cobra.Command, _ []string) error {
 	switch err := operate(cmd, &i.Flags, func(ctx context.Context, o operator.Operator) error { return o.Init(ctx, i.request) }); {
 	case errors.Is(err, operator.ErrServes):
 		return errors.New("the cluster is already bootstrapped: there is nothing to do")
-	case errors.Is(err, autopilot.ErrClusterExists):
+	case errors.Is(err, bootstrap.ErrClusterExists):
 		return fmt.Errorf("%w, but it has no leader: restart voters to restore the quorum, or run `raftlock recover --live`", err)
 	case err != nil:
 		return err

@@ -11,10 +11,10 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/join/operator"
 )
 
 var _ operator.NamedDialer = (*peerwire.Transport)(nil)

@@ -13,9 +13,9 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
-	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/parse"
+	"github.com/raftlock/raftlock/internal/join/operator"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
 // liveRecovery has the flags of recover --live.

@@ -15,8 +15,8 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
 	"github.com/raftlock/raftlock/internal/grouprecord"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 

@@ -14,11 +14,11 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/fence"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
-	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/join/operator"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/schedule"
 )

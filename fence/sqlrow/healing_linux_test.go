@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/join/mandate"
 )
 
 var fullTable = flag.Bool("arbiter.table", false, "TestHealing runs all rows, with a grace period and a TTL of 30 s, and checks their times")

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/raftlock/raftlock/internal/adapter/operator"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
-	"github.com/raftlock/raftlock/internal/adapter/protocol"
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/join/operator"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
 var releasedService = flag.String("arbiter.old", "", "internal/service, built in a release that has no arbiter")

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/cluster/mandate"
+	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/adapter/operator"
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/join/bootstrap"
+	"github.com/raftlock/raftlock/internal/join/operator"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -58,7 +58,7 @@ func TestLostMajorityNeedsAnOperator(t *testing.T) {
 		d.Kill(survivor)
 		d.Restart(survivor)
 		wantWaiting(t, start(d, 3)[0], "recover --live")
-		if err := d.Init(0); !errors.Is(err, autopilot.ErrClusterExists) {
+		if err := d.Init(0); !errors.Is(err, bootstrap.ErrClusterExists) {
 			t.Errorf("init beside a survivor: %v", err)
 		}
 

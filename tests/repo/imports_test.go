@@ -20,6 +20,7 @@ var layers = [][]string{
 	{"internal/serve"},
 	{""},
 	{"internal/adapter"},
+	{"internal/join"},
 	{"embed"},
 	{"cmd", "examples"},
 	{"internal/testutil", "testcluster"},

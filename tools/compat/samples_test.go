@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"cmp"
 	"os"
 	"path"
 	"path/filepath"
@@ -10,7 +11,14 @@ import (
 // sampled are the packages that keep samples of their formats in testdata/COMMIT.
 // Each has a file of its name in testdata/recorders, and tests named TestReleased….
 var sampled = []string{
-	"./internal/adapter/instance", "./internal/adapter/protocol", "./internal/base/secret", "./internal/cluster/autopilot", "./internal/jobrecord", "./internal/serve/httpapi",
+	"./internal/base/secret", "./internal/jobrecord", "./internal/serve/httpapi",
+	"./internal/join/autopilot", "./internal/join/bootstrap", "./internal/join/instance", "./internal/join/protocol",
+}
+
+// releasedAs is where the newest baseline has the code of a package that has moved since. The recorders are written for that baseline.
+var releasedAs = map[string]string{
+	"./internal/join/autopilot": "./internal/cluster/autopilot", "./internal/join/bootstrap": "./internal/cluster/autopilot",
+	"./internal/join/instance": "./internal/adapter/instance", "./internal/join/protocol": "./internal/adapter/protocol",
 }
 
 func TestSamples(t *testing.T) {
@@ -24,14 +32,14 @@ func TestSamples(t *testing.T) {
 func recordSamples(t *testing.T, commit string) {
 	tree := source(t, commit)
 	for _, pkg := range sampled {
-		write(t, filepath.Join(tree, pkg, "recorder_test.go"), read(t, "testdata/recorders/"+path.Base(pkg)+".go"))
-		write(t, filepath.Join(tree, pkg, "recorder_main_test.go"), "package "+path.Base(pkg)+recorderMain)
-	}
-	run(t, tree, "go", append([]string{"test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$"}, sampled...)...)
-	for _, pkg := range sampled {
-		dir := filepath.Join(checkout, pkg, "testdata", commit)
-		check(t, os.RemoveAll(dir))
-		check(t, os.CopyFS(dir, os.DirFS(filepath.Join(tree, pkg, "samples"))))
+		released := cmp.Or(releasedAs[pkg], pkg)
+		write(t, filepath.Join(tree, released, "recorder_test.go"), read(t, "testdata/recorders/"+path.Base(pkg)+".go"))
+		write(t, filepath.Join(tree, released, "recorder_main_test.go"), "package "+path.Base(released)+recorderMain)
+		run(t, tree, "go", "test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$", released)
+		from, to := filepath.Join(tree, released, "samples"), filepath.Join(checkout, pkg, "testdata", commit)
+		check(t, os.RemoveAll(to))
+		check(t, os.CopyFS(to, os.DirFS(from)))
+		check(t, os.RemoveAll(from))
 	}
 }
 

@@ -1,24 +1,12 @@
 package autopilot
 
 import (
-	"encoding/json"
 	"fmt"
 	"testing"
 )
 
 func samples(*testing.T) map[string][]byte {
-	var answers []Answer
-	for i, id := range []uint64{1<<63 + 1, 7, 10} {
-		answers = append(answers, Answer{Report: Report{ID: id, Name: fmt.Sprint("web-", i), Address: fmt.Sprintf("web-%d.test:7101", i)}})
-	}
-	verdict := Founding(7, 0, answers)
-	var reports []Report
-	for _, a := range answers {
-		a.Report.Promise = verdict.Promise
-		reports = append(reports, a.Report)
-	}
 	return map[string][]byte{
-		"founding.json": orPanic(json.Marshal(map[string]any{"reports": reports, "founder": verdict.Founder.Name})),
 		"steps.txt": fmt.Appendln(nil, Wait, Add, Remove, Replace, Transfer,
 			TooFew, TooMany, Closing, Dead, DiskLost, Zones, Stalled, Silent, CatchingUp, NoReport, NoSuccessor, Resigned, Ephemeral),
 	}

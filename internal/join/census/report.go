@@ -1,0 +1,57 @@
+package census
+
+import (
+	"time"
+)
+
+// Protocol is the version of the messages between instances. docs/internals/formats.md says what each one adds.
+const Protocol = 2
+
+// Report is what an instance says about itself. Instances of different builds exchange its JSON.
+type Report struct {
+	ID      uint64 `json:"id,string"` // random, made with the data directory
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Zone    string `json:"zone,omitempty"`
+	Closing bool   `json:"closing,omitempty"`
+	// Node is its id in raft, also before its admission. It is 0 in a client.
+	Node  uint64 `json:"node,string,omitempty"`
+	Voter bool   `json:"voter,omitempty"`
+
+	// KnowsCluster: it has met a cluster, or an instance that has. That is never taken back.
+	KnowsCluster bool `json:"met,omitempty"`
+	// Cluster is the only one that it works with; 0 until it has heard a leader.
+	Cluster uint64 `json:"cluster,string,omitempty"`
+	// Promise stands for the set of instances with which it would found a cluster.
+	Promise string `json:"promise,omitempty"`
+	// AutoPause is its InitPause; 0 without AutoInit.
+	AutoPause time.Duration `json:"auto_pause_ns,omitempty"`
+
+	// Protocol is that of its build. Version 1 sends none.
+	Protocol      int    `json:"protocol,omitempty"`
+	ClientAddress string `json:"client_address,omitempty"`
+	// Ephemeral: its disk goes with it. Resigns: it closes, and gives its seat up also without a successor.
+	Ephemeral bool `json:"ephemeral,omitempty"`
+	Resigns   bool `json:"resigns,omitempty"`
+	// HeardOf is the cluster that others have named, while it has none itself.
+	HeardOf uint64 `json:"heard_of,string,omitempty"`
+	// Blocked: it cannot take a seat now.
+	Blocked bool `json:"blocked,omitempty"`
+
+	// Arbiter is the ID of the record that it uses; 0 without one. ArbiterFails: it cannot read that now.
+	Arbiter      uint64 `json:"arbiter,string,omitempty"`
+	ArbiterFails bool   `json:"arbiter_fails,omitempty"`
+	// RecordFormat is the newest format of that record which it reads. It is 0 without an arbiter, and
+	// in builds that read only format 1. Generation is the one that it takes for its cluster's, or 0.
+	RecordFormat int   `json:"record_format,omitempty"`
+	Generation   int64 `json:"generation,string,omitempty"`
+}
+
+// OldestProtocol is the version that all these instances know.
+func OldestProtocol(instances []Report) int {
+	oldest := Protocol
+	for _, r := range instances {
+		oldest = min(oldest, max(r.Protocol, 1))
+	}
+	return oldest
+}

@@ -1,0 +1,21 @@
+// Package join has no code. The packages below it make a cluster that chooses its own voters, which is
+// what embed runs with an Arbiter or with Join.
+//
+// These decide, with pure functions:
+//
+//	autopilot     which instances vote
+//	bootstrap     whether a new cluster may begin, without an arbiter
+//	liverecovery  whether survivors may go on, when an operator asks
+//	mandate       both of these with an arbiter, and who may lead
+//	workcopy      which finished work the arbiter's record keeps
+//	census        what the answers of the instances show
+//
+// These observe, and carry the decisions out:
+//
+//	instance      one instance, with its disk, its peer port and its node
+//	protocol      the messages between instances
+//	links         the streams that carry those
+//	contacts      who was heard lately, and what the addresses behind Join have said
+//	tunnel        lock calls on their way to the leader
+//	operator      the side of the commands init, recover and backup
+package join

@@ -1,0 +1,93 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+)
+
+// alone bootstraps a cluster of one instance through an arbiter, takes a lock, and kills the instance.
+func alone(t *testing.T) (s *site, disk *memoryDisk, withArbiter func(*Config), token int64) {
+	s, disk, store := newSite(t, "a"), &memoryDisk{member: raftlock.NewMemoryStorage()}, new(arbitertest.Memory)
+	withArbiter = func(c *Config) { c.Arbiter, c.Ephemeral = store, true }
+	in, err := s.open("a", disk, withArbiter)
+	s.check(err)
+	time.Sleep(5 * time.Minute)
+	got, err := in.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "kept", ClientID: "holder"})
+	s.check(errors.Join(err, in.Close()))
+	return s, disk, withArbiter, got.Lock.Version
+}
+
+func TestSeatWithAnArbiterDoesNotStartWithoutOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, withArbiter, token := alone(t)
+		if _, err := s.open("a", disk); !errors.Is(err, raftlock.ErrWrongCluster) || !disk.needsMandate {
+			t.Fatalf("%v; marked for older builds: %v", err, disk.needsMandate)
+		}
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		time.Sleep(5 * time.Second)
+		_, err = in.Client().Renew(t.Context(), &client.RenewRequest{LockID: "kept", ClientID: "holder", Version: token, NewTTL: time.Second})
+		s.check(err)
+	})
+}
+
+// The operator has not deleted the record, which knows of later work than the backup.
+func TestRestoredLogKeepsItsPauseAndGetsTheFinishedWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, withArbiter, _ := alone(t)
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		once := func(in *Instance) bool {
+			time.Sleep(time.Minute)
+			ran, err := client.Once(t.Context(), in.Client(), "once", 24*time.Hour, func(context.Context, int64) error { return nil })
+			s.check(err)
+			return ran
+		}
+		once(in)
+		in.Leave()
+		s.check(in.Close())
+		restored := &memoryDisk{member: raftlock.NewMemoryStorage()}
+		founder := logstate.Founder{Name: "restored", ClusterName: in.cfg.Node.ClusterName, Cluster: in.currentState().Cluster}
+		s.check(logstate.ContinueEmpty(t.Context(), restored.member.Reopen(), founder, logstate.Options{Now: time.Now(), Pause: new(time.Hour)}))
+		in, err = s.open("a", restored, withArbiter)
+		s.check(err)
+		ran := once(in)
+		if began := in.currentState().arbiter.known.Began; ran || began.Pause != time.Hour || !began.FromLog {
+			t.Errorf("ran again: %v; %+v", ran, began)
+		}
+	})
+}
+
+// The old voters may still have mandates, whatever the operator believes.
+func TestRecoveredDirectoryServesOnlyAfterATakeover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, withArbiter, token := alone(t)
+		old, id, err := logstate.Read(disk.member.Reopen())
+		s.check(err)
+		s.check(logstate.Continue(t.Context(), disk.member.Reopen(), logstate.Founder{Name: id.Name, Cluster: old.Header.Cluster},
+			logstate.Options{Now: time.Now(), Pause: new(time.Duration)}))
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		begun := time.Now()
+		held, err := client.Hold(t.Context(), in.Client(), "other", client.WithWait(time.Hour))
+		for err != nil && time.Since(begun) < 2*time.Minute {
+			time.Sleep(time.Second)
+			held, err = client.Hold(t.Context(), in.Client(), "other", client.WithWait(time.Hour))
+		}
+		s.check(err)
+		began := in.currentState().arbiter.known.Began
+		if time.Since(begun) < 90*time.Second || held.Token() <= token || began.Reason != mandate.Abandoned || !began.FromLog {
+			t.Errorf("token %d after %v: %+v", held.Token(), time.Since(begun), began)
+		}
+		s.check(held.Release(t.Context()))
+	})
+}

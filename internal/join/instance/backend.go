@@ -1,0 +1,166 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// Backend is for the servers of this instance. It calls the node of the moment. Without one, it
+// forwards lock calls to the voters.
+func (in *Instance) Backend() backend.Backend { return nodeBackend{in: in, proxy: in.Proxy()} }
+
+// Proxy forwards calls through the host's client.
+func (in *Instance) Proxy() backend.Proxy {
+	limits := &in.cfg.Node.Limits
+	return backend.Proxy{Client: in.Client(), TTL: limits.DefaultTTL, Wait: limits.DefaultWait, Upgraded: func() bool {
+		return in.currentState().view.Protocol >= census.Protocol
+	}}
+}
+
+// ClusterID is lockservice.Config.Cluster.
+func (in *Instance) ClusterID() string {
+	if id := in.currentState().Cluster; id != 0 {
+		return fmt.Sprintf("%016x", id)
+	}
+	return ""
+}
+
+// Leader is lockservice.Config.Leader.
+func (in *Instance) Leader() (name, clientAddress string) {
+	switch k := in.currentState(); {
+	case k.seat.serves():
+		if name, clientAddress = k.seat.node.Leader(); name == k.view.LeaderName && in.hasLeader(&k) {
+			clientAddress = k.view.LeaderClients // a node knows only the address that its peer has started with
+		}
+		return name, clientAddress
+	case in.hasLeader(&k) && k.view.LeaderName != k.Name:
+		return k.view.LeaderName, k.view.LeaderClients
+	}
+	return "", ""
+}
+
+// NoMember is the error of an operation that needs a node.
+func (in *Instance) NoMember(op string) error {
+	k := in.currentState()
+	return in.unavailable(op, cmp.Or(in.problem(&k), fmt.Sprintf("%s is not currently a member: ask the leader %s at %s",
+		k.Name, k.view.LeaderName, cmp.Or(k.view.LeaderClients, k.view.Leader))))
+}
+
+func (in *Instance) unavailable(op, why string) error {
+	f := failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "%s", why)
+	if _, leader := in.Leader(); leader != "" {
+		f.Details = map[string]string{"leader_address": leader}
+	}
+	return localclient.ErrorOf(op, f, nil)
+}
+
+// nodeBackend calls the node of the moment.
+type nodeBackend struct {
+	in *Instance
+	// proxy takes the calls while there is no node. The tunnel has none, so no call is forwarded twice.
+	proxy backend.Backend
+}
+
+func atNode[R any](s nodeBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
+	switch seat := s.in.currentSeat(); {
+	case seat.serves():
+		return call(seat.locks)
+	case s.forwards():
+		return call(s.proxy)
+	}
+	return new(R), s.in.NoMember(op)
+}
+
+// forwards reports whether calls go to the proxy while there is no node.
+func (s nodeBackend) forwards() bool {
+	k := s.in.currentState()
+	return s.proxy != nil && s.in.hasLeader(&k)
+}
+
+func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+	result, err := atNode(s, "Renew", func(b backend.Backend) (*client.RenewResult, error) { return b.Renew(ctx, req) })
+	if err == nil {
+		s.in.warnOfLongTTL(req.LockID, req.NewTTL)
+	}
+	return result, err
+}
+
+// warnOfLongTTL is told of each renewal.
+func (in *Instance) warnOfLongTTL(lock string, ttl time.Duration) {
+	if in.cfg.Arbiter != nil || strings.HasSuffix(lock, input.DoneSuffix) { // no work runs under a job's record
+		return
+	}
+	if ttl, pause := cmp.Or(ttl, in.cfg.Node.Limits.DefaultTTL), cmp.Or(in.cfg.InitPause, in.currentState().Pause); pause > 0 && ttl > pause {
+		in.longTTLs.Warn(in.log, time.Now(), "lock TTL exceeds the recovery pause; raise InitPause, and use a longer --pause for the next init or recovery",
+			"lock", lock, "ttl", ttl, "pause", pause)
+	}
+}
+
+func (s nodeBackend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	return atNode(s, "Acquire", func(b backend.Backend) (*client.AcquireResult, error) { return b.Acquire(ctx, by, req) })
+}
+
+func (s nodeBackend) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	return atNode(s, "Release", func(b backend.Backend) (*client.ReleaseResult, error) { return b.Release(ctx, by, req) })
+}
+
+func (s nodeBackend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+	return atNode(s, "EnqueueWaiter", func(b backend.Backend) (*client.EnqueueResult, error) { return b.EnqueueWaiter(ctx, by, req) })
+}
+
+func (s nodeBackend) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+	return atNode(s, "CancelWait", func(b backend.Backend) (*client.CancelWaitResult, error) { return b.CancelWait(ctx, by, req) })
+}
+
+func (s nodeBackend) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	return atNode(s, "GetLockInfo", func(b backend.Backend) (*client.LockInfo, error) { return b.GetLockInfo(ctx, by, req) })
+}
+
+func (s nodeBackend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	return atNode(s, "GetLocks", func(b backend.Backend) (*client.GetLocksResult, error) { return b.GetLocks(ctx, by, req) })
+}
+
+func (s nodeBackend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
+	return atNode(s, "GetBackoffAdvice", func(b backend.Backend) (*client.BackoffAdvice, error) { return b.GetBackoffAdvice(ctx, req) })
+}
+
+func (s nodeBackend) GetHistory(ctx context.Context) (*pb.History, error) {
+	return atNode(s, "GetHistory", func(b backend.Backend) (*pb.History, error) { return b.GetHistory(ctx) })
+}
+
+func (s nodeBackend) Report(ctx context.Context, req *pb.ReportRequest) error {
+	_, err := atNode(s, "Report", func(b backend.Backend) (*pb.ReportResponse, error) { return nil, b.Report(ctx, req) })
+	return err
+}
+
+// BeginBurst returns the end for the same node, which may be replaced meanwhile.
+func (s nodeBackend) BeginBurst() (end func()) {
+	if seat := s.in.currentSeat(); seat.serves() {
+		return seat.locks.BeginBurst()
+	}
+	return func() {}
+}
+
+func (s nodeBackend) IsOverloaded() bool {
+	seat := s.in.currentSeat()
+	return seat.serves() && seat.locks.IsOverloaded()
+}
+
+// SetRetryPolicy applies to later seats. The first service sets it before the first seat.
+func (s nodeBackend) SetRetryPolicy(policy client.RetryPolicy) {
+	s.in.update(func(k *knowledge) { k.policy = policy })
+}
+
+func (s nodeBackend) DefaultTTL() time.Duration  { return s.in.cfg.Node.Limits.DefaultTTL }
+func (s nodeBackend) DefaultWait() time.Duration { return s.in.cfg.Node.Limits.DefaultWait }

@@ -1,0 +1,79 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/workcopy"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+// closeLimit is how long a voter that has stopped tries to mark the record as closed.
+const closeLimit = 3 * time.Second
+
+// markClosed lets the next instance start at once, if this one was the only voter. Its node has ended.
+func (in *Instance) markClosed() error {
+	k := in.currentState()
+	if k.Generation == 0 || k.seat == nil || !k.closing || in.Err() != nil {
+		return nil
+	}
+	if !chans.IsClosed(k.seat.node.Done()) {
+		return errors.New("the node has not stopped in time")
+	}
+	s, err := in.readLog()
+	if err != nil {
+		return err
+	}
+	if own := s.Header.Members.ByNode(k.seat.identity().Incarnation); own == nil || !own.Voter || s.Header.Members.Voters() != 1 {
+		return nil
+	}
+	left := surveyOf(s)
+	closed := mandate.Closed{Node: k.seat.identity().Incarnation, Pause: left.Held.Covering(fsm.Leases{Others: time.Duration(left.Pause)})}
+	work := workcopy.Of(s.Header.Term, s.Header.Index, left.Records, false) // an older build may start next
+	if work.LeftOut > 0 {
+		work = workcopy.Of(s.Header.Term, s.Header.Index, left.Records, k.mayPack())
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), in.stretch(closeLimit))
+	defer cancel()
+	for err = arbiter.ErrConflict; errors.Is(err, arbiter.ErrConflict) && ctx.Err() == nil; {
+		read, version, failed := in.loadRecord(ctx)
+		if failed != nil {
+			return failed
+		}
+		next, own := mandate.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
+		if !own {
+			return nil
+		}
+		next.Closed, next.Pair = closed, mandate.Pair{}
+		next.Tokens = max(next.Tokens, s.Table.LastToken(), int64(s.Header.Index))
+		next.Work = work
+		err = in.swap(ctx, version, &next)
+	}
+	if err == nil {
+		in.cfg.Audit.Info("arbiter", "instance", in.Name(), "event", "closed", "next_pause", closed.Pause.Others, "held_locks", len(closed.Pause.ByName))
+	}
+	return err
+}
+
+// mayCloseAlone reports whether the only voter has no reason to wait for a successor: no instance
+// could become one, and the arbiter can keep all that matters.
+func (in *Instance) mayCloseAlone(ctx context.Context) bool {
+	k := in.currentState()
+	r := k.arbiter.known
+	recordKeepsAll := r != nil && !r.Off && r.Work.LeftOut == 0 && k.arbiter.failure == nil
+	hasWaited := k.resigns() || !in.cfg.hasJoin() // with Join, DNS may be about to list a successor
+	if k.seat == nil || !recordKeepsAll || !hasWaited {
+		return false
+	}
+	// A voter that was just removed must hear of that, or it would wait for its own timeout.
+	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), func(c contact) bool { return c.Node != 0 || !c.Closing }) {
+		return false
+	}
+	left, err := k.seat.survey(ctx)
+	return err == nil && left.Held.Longest() == 0
+}

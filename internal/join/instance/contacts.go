@@ -1,0 +1,118 @@
+package instance
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/protocol"
+	"github.com/raftlock/raftlock/internal/model/membership"
+)
+
+// contact is the last message of another instance.
+type contact struct {
+	census.Report
+	leader string
+	roster uint64
+	at     time.Time
+}
+
+// hear takes a question or an answer in, unless it refuses the sender. dialled is true for an answer.
+func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message, dialled bool) error {
+	if err := in.checkSender(s, m); err != nil {
+		return err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	k, from := &in.mu.knowledge, m.From
+	if from.Cluster != 0 && k.Cluster != 0 && from.Cluster != k.Cluster {
+		return &census.ForeignError{Cluster: from.Cluster, Text: fmt.Sprintf("%s belongs to cluster %016x, and %s to %016x", from.Name, from.Cluster, k.Name, k.Cluster)}
+	}
+	if from.ID == k.ID {
+		in.hearTwin(m)
+	}
+	if err := in.checkGeneration(k, from); err != nil {
+		return err
+	}
+	k.KnowsCluster = k.KnowsCluster || from.KnowsCluster
+	if from.KnowsCluster && from.Arbiter == 0 && from.RecordFormat == 0 {
+		k.arbiter.metOneWithout = true
+	}
+	if k.Cluster == 0 {
+		k.HeardOf = cmp.Or(k.HeardOf, from.Cluster, from.HeardOf)
+	}
+	mayBeACopy := m.Process.ID != 0 && m.Process.Age == 0 // of a data directory; it must not replace the report of its original
+	uninvited := !dialled && in.isUninvited(k, from)
+	if from.ID == k.ID || mayBeACopy || uninvited {
+		return nil
+	}
+	if in.mu.heard[from.ID].Report != *from {
+		in.noteNews()
+	}
+	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
+	if m.View != nil {
+		in.hearView(from, m.View)
+	}
+	return nil
+}
+
+// hearView follows a leader, unless its view is outdated. in.mu is held.
+func (in *Instance) hearView(leader *census.Report, v *protocol.View) {
+	k := &in.mu.knowledge
+	outdated := cmp.Or(cmp.Compare(v.Index, k.view.Index), cmp.Compare(v.Term, k.view.Term)) < 0
+	if outdated || !in.mayFollow(leader, v) {
+		return
+	}
+	if v.Index > k.view.Index {
+		in.hurry()
+	}
+	k.Cluster, k.Pause, v.LeaderCloses = leader.Cluster, v.Pause, leader.Closing
+	k.Confirmed, k.arbiter.unreached = max(k.Confirmed, v.Arbiter.Generation), nil
+	in.takeView(v)
+}
+
+func (in *Instance) checkSender(s raftlock.PeerStream, m *protocol.Message) error {
+	from := m.From
+	switch {
+	case membership.BadName(from.Name) != "" || from.Address == "" || len(from.Address) > membership.MaxAddressBytes:
+		return errors.New("the sending instance has an invalid name or address")
+	case in.cfg.Admits != nil && !in.cfg.Admits(from.Address):
+		return fmt.Errorf("the host of %q is not listed in Join; with certificate files, Join must list every instance's host, or one DNS name that is in every instance's certificate", from.Address)
+	case m.ClusterName != in.cfg.Node.ClusterName:
+		return fmt.Errorf("%s belongs to cluster %.64q, and %s to %q", from.Name, m.ClusterName, in.Name(), in.cfg.Node.ClusterName)
+	}
+	return speaksFor(s, from.Name, from.Address)
+}
+
+// contacts returns the instances that were heard lately, the latest first.
+func (in *Instance) contacts() []contact { return in.heardWithin(in.reportTimeout()) }
+
+func (in *Instance) heardWithin(d time.Duration) []contact {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= 4*in.reportTimeout() }) // until then, the same report is no news
+	all := slices.SortedFunc(maps.Values(in.mu.heard), func(a, b contact) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.Name, b.Name)) })
+	return slices.DeleteFunc(all, func(c contact) bool { return time.Since(c.at) >= d })
+}
+
+// addressOf is where a member is now, or "". A member may restart at another address.
+func (in *Instance) addressOf(name string) string {
+	k := in.currentState()
+	if name == k.Name {
+		return k.Address
+	}
+	place, _ := k.view.Seat(name)
+	if place.Address == "" || !in.hasLeader(&k) {
+		for _, c := range in.contacts() {
+			if c.Name == name && c.Node != 0 {
+				return c.Address
+			}
+		}
+	}
+	return place.Address
+}

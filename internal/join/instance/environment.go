@@ -1,0 +1,78 @@
+package instance
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+)
+
+// A copy of the arbiter's database gives another environment the same cluster ID, and maybe the same secret.
+// Its instances take the copied record over, which begins a generation. So the generation tells the two apart,
+// also when an instance of one gets an address that the other remembers.
+
+// An instance knows up to three generations. state.Generation is that of its seat. state.Confirmed is the newest
+// that is proved to be of its environment. The newest record that it has read may have a later one, which is not.
+
+// ownGeneration is the generation that this instance takes for its cluster's, or 0.
+func (in *Instance) ownGeneration(k *knowledge) int64 {
+	switch {
+	case in.cfg.Arbiter == nil:
+		return 0
+	case k.Confirmed == 0 && k.arbiter.known != nil:
+		return k.arbiter.known.Generation
+	}
+	return k.Confirmed
+}
+
+// checkGeneration refuses an instance that may belong to another environment. If it belongs to a later
+// generation of this one, the record will show that.
+func (in *Instance) checkGeneration(k *knowledge, from *census.Report) error {
+	own := in.ownGeneration(k)
+	bothKnown := own != 0 && from.Generation != 0
+	if !bothKnown || from.Arbiter != k.Arbiter || from.Generation == own {
+		return nil
+	}
+	if from.Generation > own && !in.hasLeader(k) {
+		in.askArbiter()
+	}
+	return census.ErrOtherGeneration
+}
+
+// isUninvited reports whether a cluster has dialled a newcomer that has an arbiter. It may remember this address
+// from another instance. The newcomer finds its own cluster through Join, or through a renewed record.
+func (in *Instance) isUninvited(k *knowledge, from *census.Report) bool {
+	return in.cfg.Arbiter != nil && k.Cluster == 0 && from.Cluster != 0
+}
+
+// liveWriter is the address of the record's last writer, if that is known to use this very database; otherwise "".
+func (k *knowledge) liveWriter() string {
+	if r := k.arbiter.known; r != nil && r.Generation == k.Confirmed {
+		return r.Writer
+	}
+	return ""
+}
+
+// noteWriter remembers why the record's writer does not answer.
+func (in *Instance) noteWriter(a census.Answer) {
+	var unreached error
+	if a.Err != nil {
+		unreached = fmt.Errorf("the cluster is running, but this instance cannot reach it at %.100s (%.300w): allow TCP to that port between the instances, "+
+			"or set AdvertisePeer (RAFTLOCK_ADVERTISE_PEER) on each to an address that the others reach", a.Address, a.Err)
+	}
+	in.update(func(k *knowledge) {
+		if k.arbiter.unreached == nil {
+			k.arbiter.unreachedIn = k.arbiter.known
+		}
+		k.arbiter.unreached = unreached
+	})
+}
+
+// BelongsTo reports whether a data directory is that of a member of the record's generation.
+// stored is what Disk.Save has stored, and record is what the arbiter has.
+func BelongsTo(stored, record []byte) bool {
+	var s state
+	r := mandate.Peek(record)
+	return r != nil && json.Unmarshal(stored, &s) == nil && s.Arbiter == r.ID && s.Generation == r.Generation
+}

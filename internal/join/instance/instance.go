@@ -1,0 +1,418 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/certs"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/errtext"
+	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/base/logname"
+	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/liverecovery"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/protocol"
+	"github.com/raftlock/raftlock/internal/join/tunnel"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/metrics"
+)
+
+// Config is what an instance is made from. embed.Config explains the settings, and their defaults.
+type Config struct {
+	// Node is the configuration of each seat, without members, storage and transport.
+	Node raftlock.Config
+	// Host begins the instance's name, if Node has none. It must be ASCII.
+	Host          string
+	Address, Zone string
+	Voters        int
+	Ephemeral     bool
+	// InitPause is 0 without AutoInit.
+	Grace, LeaveTimeout, InitPause time.Duration
+	Audit                          *slog.Logger
+
+	// Arbiter may be nil. The instance closes it, if it is an io.Closer. Sign authenticates its record.
+	Arbiter      arbiter.Store
+	ArbiterGrace time.Duration
+	Sign         mandate.Signer
+	// Secret is nil if the record is to hold none.
+	Secret StoredSecret
+
+	// DialOptions and Stream are for the host's client.
+	DialOptions []grpc.DialOption
+	Stream      client.StreamMode
+	// Shared connects the tunnel's service with the other services of the member. It may be nil.
+	Shared *lockservice.Shared
+
+	// Admits reports whether an instance may have that address. Nil allows any.
+	Admits func(addr string) bool
+
+	// The instance owns Disk and Transport from the call of Open on.
+	Disk      Disk
+	Transport raftlock.Transport
+	// Resolve returns the addresses behind Join. With an error, some are missing.
+	// It may be called concurrently. It is nil without Join: then only the arbiter's record leads to the others.
+	Resolve func(context.Context) ([]string, error)
+	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
+	// behind Join, and to the instances that were heard. It may be called concurrently.
+	Relocate func(ctx context.Context, listed, heard []string) (peer, client string, sure bool)
+
+	resignAfter time.Duration // how long an ephemeral voter waits for a successor
+}
+
+// StoredSecret connects the instance's secret with the one beside the arbiter's record. Its methods may be called concurrently.
+type StoredSecret interface {
+	// Adopt offers the stored secret to an instance that has no cluster yet.
+	Adopt(stored string)
+	// ToStore returns the secret for the next write, or "". stored is the one that the record has had.
+	ToStore(stored string) string
+}
+
+func (c *Config) hasJoin() bool { return c.Resolve != nil }
+
+func (c *Config) setDefaults() {
+	c.Voters = cmp.Or(c.Voters, autopilot.MinVoters)
+	c.resignAfter = c.LeaveTimeout / 2
+	if c.LeaveTimeout == 0 {
+		c.resignAfter = defaultResignAfter
+	}
+	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
+	c.ArbiterGrace = cmp.Or(c.ArbiterGrace, time.Minute)
+	snapshots := c.Node.Snapshots // zero follows the table
+	c.Node = c.Node.WithDefaults()
+	c.Node.Snapshots = snapshots
+	c.Audit = cmp.Or(c.Audit, c.Node.Logger)
+	c.Node.Logger = logname.With(c.Node.Logger, c.Node.Name)
+}
+
+// Instance is a client, a learner or a voter. All methods may be called concurrently.
+type Instance struct {
+	cfg     Config
+	life    *lifetime.Lifetime
+	log     *slog.Logger
+	started time.Time
+	// An instance reports once an interval, or see reportPause.
+	interval, usualTimeout time.Duration
+	allowance              atomic.Int64 // see noteAllowance
+
+	processID uint64
+	hadSeat   bool          // at its start
+	unique    chan struct{} // closed when no original of its directory has answered
+
+	tunnels     *tunnel.Tunnels
+	wake        chan struct{}
+	tasks       chan func() error // see inTurn
+	ready, done chan struct{}
+	closeErr    error // set before done is closed
+
+	arbiterWanted chan struct{} // see askArbiter
+
+	news atomic.Bool // something has changed since the last round of the founding
+
+	leaving   sync.Once // see Leave
+	leftAt    time.Time // when that was first called
+	leaveDone sync.Once
+
+	longTTLs, refusals, conflicts loglimit.Limiter
+
+	// These belong to the goroutine of run.
+	stored      state
+	polls       map[string]*poll // by address
+	overdue     *time.Timer      // begins a turn at viewDue
+	pilot       *pilot           // of the last term that it has led
+	stoppedLog  liverecovery.Log // while a recovery has stopped the node
+	stoppedNode uint64           // its id; 0 without a log
+	formerLog   formerLog
+	surveyed    time.Time
+	logged      logged
+	announced   []string // see announceVoters
+
+	mu struct {
+		sync.Mutex
+		knowledge
+		heard   map[uint64]contact      // by the instance's ID
+		links   map[string]*link        // by address
+		answers map[string]listedAnswer // for each of listed
+		changes map[metrics.Change]uint64
+
+		votersChanged chan struct{}
+	}
+}
+
+// knowledge can be copied: what it points to is replaced, and not changed.
+type knowledge struct {
+	state
+	seat          *seat              // nil in a client
+	inbound       *nodeTransport     // of the seat, from before its node runs
+	policy        client.RetryPolicy // for the client of each seat
+	closing       bool
+	resignsAt     time.Time // see resigns
+	view          protocol.View
+	viewAt        time.Time
+	viewDue       time.Time // from then on, it looks for another leader
+	newUntil      time.Time // see holdsRolloutBack
+	uniqueSince   time.Time // when unique was closed
+	clientAddress string
+	located       bool                  // Relocate was sure
+	lookedUp      bool                  // the first look-up is over
+	listed        []string              // by the last look-up
+	conflict      string                // the text of census.TwoClusters
+	obstacle      string                // to a founding
+	unreached     error                 // why addresses behind Join do not answer
+	handshake     *certs.HandshakeError // if that is one of the reasons
+	arbiter       arbiterState
+}
+
+func (in *Instance) currentState() knowledge {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.mu.knowledge
+}
+
+// currentSeat spares each lock call a copy of the whole state.
+func (in *Instance) currentSeat() *seat {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.mu.seat
+}
+
+func (in *Instance) update(change func(*knowledge)) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	change(&in.mu.knowledge)
+}
+
+// noteAllowance adopts the allowance of its node or its leader. A new instance is idle, but its peers may not be.
+func (in *Instance) noteAllowance() {
+	k, allowance := in.currentState(), time.Duration(0)
+	if in.hasLeader(&k) {
+		allowance = min(k.view.Allowance, runqueue.MaxAllowance)
+	}
+	if k.seat != nil {
+		allowance = max(allowance, k.seat.loop.Allowance())
+	}
+	in.allowance.Store(int64(allowance))
+}
+
+// stretch allows for a busy process, leader or quorum.
+func (in *Instance) stretch(timeout time.Duration) time.Duration {
+	return max(runqueue.Stretch(timeout), timeout+time.Duration(in.allowance.Load()))
+}
+
+// reportTimeout is how long an answer may take, and how long it counts.
+func (in *Instance) reportTimeout() time.Duration { return in.stretch(in.usualTimeout) }
+
+// hasLeader reports whether a leader's view has come lately.
+func (in *Instance) hasLeader(k *knowledge) bool { return time.Since(k.viewAt) < in.reportTimeout() }
+
+// Open starts an instance, and does not wait for others. On an error nothing stays open.
+func Open(cfg Config) (*Instance, error) {
+	cfg.setDefaults()
+	election := time.Duration(cfg.Node.ElectionTicks) * cfg.Node.TickInterval
+	in := &Instance{
+		cfg: cfg, life: lifetime.New(clock.Clock{}, cfg.Node.Logger), interval: election / 2, usualTimeout: max(4*election, 2*time.Second),
+		wake: make(chan struct{}, 1), tasks: make(chan func() error), ready: make(chan struct{}), done: make(chan struct{}),
+		polls: map[string]*poll{}, started: time.Now(), processID: startup.RandomID(), unique: make(chan struct{}),
+		arbiterWanted: make(chan struct{}, 1),
+	}
+	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
+	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}
+	in.mu.votersChanged = make(chan struct{})
+	if err := in.open(); err != nil {
+		in.life.End(err)
+		return nil, errors.Join(err, in.release())
+	}
+	in.life.Go("look up the instances", in.lookUp)
+	if cfg.Arbiter != nil {
+		in.life.Go("talk to the arbiter", in.arbitrate)
+	}
+	go func() {
+		defer close(in.done)
+		if in.life.End(in.life.Guard(in.run)); in.Err() != nil {
+			in.log.Error("instance failed", "error", in.Err())
+		}
+		in.closeErr = in.release()
+	}()
+	return in, nil
+}
+
+func (in *Instance) open() error {
+	seated, err := in.load()
+	if err != nil {
+		return fmt.Errorf("open data directory: %w", err)
+	}
+	logname.Set(in.cfg.Node.Logger, in.Name())
+	in.log = in.cfg.Node.Logger.With("instance", in.Name())
+	if in.tunnels, err = in.openTunnels(); err != nil {
+		return err
+	}
+	if in.hadSeat = seated; seated {
+		lastAddress := in.stored.Address
+		in.update(func(k *knowledge) { k.KnowsCluster = true })
+		in.life.Go("look for an original", func() { in.lookForOriginal(lastAddress) })
+		if err := in.resumeSeat(); err != nil {
+			return err
+		}
+	} else {
+		in.update(func(k *knowledge) { k.uniqueSince = time.Now() })
+		close(in.unique)
+	}
+	if err := in.flush(); err != nil {
+		return err
+	}
+	return in.cfg.Transport.Serve(func(s raftlock.PeerStream) {
+		_ = in.life.Guard(func() error { in.accept(s); return nil }) // it logs a panic
+	})
+}
+
+// run alone changes the disk and the role.
+func (in *Instance) run() error {
+	ticker := time.NewTicker(in.interval)
+	defer ticker.Stop()
+	in.overdue = time.NewTimer(in.interval)
+	defer in.overdue.Stop()
+	for {
+		if err := in.turn(); err != nil {
+			return err
+		}
+		select {
+		case <-ticker.C:
+		case <-in.overdue.C:
+		case <-in.wake:
+		case task := <-in.tasks:
+			if err := task(); err != nil {
+				return err
+			}
+		case <-in.life.Ctx.Done():
+			return context.Cause(in.life.Ctx)
+		}
+	}
+}
+
+// inTurn runs a task on the goroutine of run. The task's error is one of the disk, and ends the instance.
+func inTurn[T any](in *Instance, task func() (T, error)) (none T, _ error) {
+	result := make(chan T, 1)
+	select {
+	case in.tasks <- func() error {
+		value, err := task()
+		if err == nil {
+			result <- value
+		}
+		return err
+	}:
+	case <-in.life.Ctx.Done():
+	}
+	select {
+	case value := <-result:
+		return value, nil
+	case <-in.life.Ctx.Done():
+		return none, context.Cause(in.life.Ctx)
+	}
+}
+
+func (in *Instance) turn() error {
+	in.noteAllowance()
+	in.judgeAnswers()
+	in.lead()
+	k := in.currentState()
+	if err := cmp.Or(in.flush(), k.refuseCopy()); err != nil { // a cluster is on disk before it is used
+		return err
+	}
+	in.choosePolls(&k)
+	in.tunnels.Follow(k.Address, k.tunnelEnds())
+	in.announceVoters()
+	follow := in.followRoster
+	if k.Recovery.Stopped {
+		follow = in.awaitRecovery
+	}
+	if err := follow(&k); err != nil {
+		return err
+	}
+	in.noteReady(&k)
+	in.logChanges()
+	if since := time.Since(in.surveyed); k.KnowsCluster || in.cfg.Arbiter != nil || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout() {
+		return nil
+	}
+	_, err := in.tryFounding(nil)
+	return err
+}
+
+// hurry makes the next turn begin now.
+func (in *Instance) hurry() { chans.Signal(in.wake) }
+
+func (in *Instance) noteNews() {
+	in.news.Store(true)
+	in.hurry()
+}
+
+// Name is the configured name, or the one that the instance has chosen.
+func (in *Instance) Name() string { return in.cfg.Node.Name }
+
+func (in *Instance) address() string { return in.currentState().Address }
+
+// Client is the host's client. All callers share it, and its Close does nothing.
+func (in *Instance) Client() client.Client {
+	return hostClient{tunnel.Share(in.tunnels.Client(), in.Name(), in.log), in}
+}
+
+// Node is the node of the present seat; nil in a client.
+func (in *Instance) Node() *raftlock.Node {
+	if s := in.currentSeat(); s != nil {
+		return s.node
+	}
+	return nil
+}
+
+// Ready is closed when the instance has first found a cluster that serves.
+func (in *Instance) Ready() <-chan struct{} { return in.ready }
+
+// Done is closed when the instance has ended.
+func (in *Instance) Done() <-chan struct{} { return in.done }
+
+// Err is what has ended the instance, unless that was Close.
+func (in *Instance) Err() error {
+	if err := context.Cause(in.life.Ctx); !errors.Is(err, raftlock.ErrClosed) {
+		return errtext.Tidy(err)
+	}
+	return nil
+}
+
+// Close ends the instance. Without Leave, it keeps its seat.
+func (in *Instance) Close() error {
+	err := in.tunnels.Client().Close() // first: its withdrawals may need this member
+	in.life.End(raftlock.ErrClosed)
+	<-in.done
+	return errors.Join(err, in.closeErr)
+}
+
+func (in *Instance) release() error {
+	var errs []error
+	if node := in.Node(); node != nil {
+		in.tunnels.Drain()
+		errs = append(errs, node.Close())
+	}
+	if in.tunnels != nil {
+		errs = append(errs, in.tunnels.Close())
+	}
+	errs = append(errs, in.cfg.Transport.Close())
+	in.life.Wait()
+	if err := in.markClosed(); err != nil {
+		in.log.Warn("failed to mark the arbiter's record as closed; the next start waits for the grace period", "error", err)
+	}
+	return errors.Join(append(errs, in.closeArbiter(), in.cfg.Disk.Close())...)
+}

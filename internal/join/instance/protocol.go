@@ -1,0 +1,156 @@
+package instance
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/bootstrap"
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/protocol"
+)
+
+// holdsBack reports whether an instance must not call itself ready yet. A deployment would then
+// stop the next instance, while the cluster survives no failure.
+func holdsBack(v *protocol.View, r *census.Report) bool {
+	place, listed := v.Seat(r.Name)
+	votes := place.Voter && place.Node == r.Node
+	if v.Voters() < autopilot.MinVoters { // that is enough only if all instances vote
+		usesArbiter := v.Arbiter.Generation != 0 && !v.Arbiter.Off
+		awaitsPair := v.Voters() == 2 && usesArbiter && !v.Arbiter.Paired
+		return !votes || awaitsPair || v.Next.Reason != autopilot.NoSuccessor || v.Protocol < census.Protocol
+	}
+	return listed && !votes
+}
+
+func (in *Instance) report(k *knowledge) *census.Report {
+	r := &census.Report{
+		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns(),
+		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: census.Protocol,
+		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: k.Recovery.Stopped || k.Cluster == 0 && k.conflict != "" || in.awaitsArbiter(k) != "",
+		Arbiter: k.Arbiter, ArbiterFails: k.arbiter.unreadable, Generation: in.ownGeneration(k),
+	}
+	if in.cfg.Arbiter != nil {
+		r.RecordFormat = mandate.RecordFormat
+	}
+	if k.seat != nil {
+		place, _ := k.view.Seat(k.Name)
+		r.Node = k.seat.identity().Incarnation
+		r.Voter = place.Voter && place.Node == r.Node || k.view.Index == 0
+	}
+	return r
+}
+
+func (in *Instance) message() *protocol.Message {
+	k := in.currentState()
+	m := &protocol.Message{From: in.report(&k), ClusterName: in.cfg.Node.ClusterName, Process: in.process(&k), Repeats: protocol.RepeatVersion, Ready: chans.IsClosed(in.ready)}
+	if in.hasLeader(&k) {
+		m.Leader, m.Roster = k.view.Leader, k.view.Index
+	}
+	return m
+}
+
+// accept serves a stream of another instance, or gives it to the node.
+func (in *Instance) accept(s raftlock.PeerStream) {
+	idle := time.AfterFunc(in.stretch(startup.HandshakeTimeout), func() { _ = s.Close() })
+	defer idle.Stop()
+	c := &protocol.Conversation{PeerStream: s}
+	frame, err := c.Listen()
+	if err == nil && !bytes.HasPrefix(frame, []byte(protocol.MessagePrefix)) {
+		if node := in.currentState().inbound; node != nil {
+			idle.Stop()
+			node.handOver(s, frame)
+		} else {
+			refuse(s, &startup.Hello{Refusal: &startup.Refusal{Text: "this instance is not currently a member"}})
+		}
+		return
+	}
+	for ; err == nil; frame, err = c.Listen() {
+		question, refused := in.admit(s, frame)
+		if refused != nil {
+			in.logRefusal(refused)
+			refuse(s, in.refusal(refused))
+			return
+		}
+		idle.Stop()
+		if question.Backup {
+			in.serveBackup(s, question.From == nil)
+			return
+		}
+		c.Meet(question)
+		if c.Say(in.answer(question)) == nil && question.Tunnel {
+			in.tunnels.Carry(s, question.From.Address)
+			return
+		}
+		idle.Reset(2 * in.reportTimeout())
+	}
+}
+
+func (in *Instance) logRefusal(why error) {
+	if errors.Is(why, census.ErrOtherGeneration) { // no setting is wrong
+		in.log.Debug("rejected another instance", "reason", why)
+		return
+	}
+	in.refusals.Warn(in.log, time.Now(), "rejected another instance; check its configuration", "reason", why)
+}
+
+func (in *Instance) refusal(why error) *protocol.Message {
+	m := &protocol.Message{Error: why.Error(), OtherGeneration: errors.Is(why, census.ErrOtherGeneration)}
+	if _, foreign := errors.AsType[*census.ForeignError](why); foreign {
+		m.Foreign = in.currentState().Cluster
+	}
+	return m
+}
+
+func refuse(s raftlock.PeerStream, answer any) {
+	if protocol.Send(s, answer) == nil {
+		_, _ = s.Recv() // until the peer has read it
+	}
+}
+
+// admit reads a question, and checks its sender. The command init needs a certificate that would
+// do for this instance.
+func (in *Instance) admit(s raftlock.PeerStream, frame []byte) (_ *protocol.Message, err error) {
+	const maxQuestion = 8 << 10
+	question := new(protocol.Message)
+	switch {
+	case len(frame) > maxQuestion || json.Unmarshal(frame, question) != nil || question.From == nil && question.Tunnel:
+		err = errors.New("the message is malformed")
+	case question.From == nil:
+		err = speaksFor(s, in.Name(), in.address())
+	default:
+		question.View = nil // only an instance that was dialled is believed
+		err = in.hear(s, question, false)
+	}
+	if err == nil {
+		trust(s)
+	}
+	return question, err
+}
+
+func (in *Instance) answer(question *protocol.Message) *protocol.Message {
+	if question.Init != nil {
+		if err := in.serveInit(*question.Init, question.From == nil); err != nil {
+			return &protocol.Message{Error: err.Error(), Final: errors.Is(err, bootstrap.ErrClusterExists)}
+		}
+	}
+	if question.Recover != nil {
+		return in.serveRecover(*question.Recover)
+	}
+	if question.Step != nil {
+		return in.serveStep(*question.Step)
+	}
+	k, answer := in.currentState(), in.message()
+	if k.seat != nil && k.seat.node.IsLeader() && in.hasLeader(&k) && k.view.LeaderName == k.Name {
+		if answer.View = &k.view; question.From == nil || question.From.Node == 0 {
+			answer.View.Instances = nil
+		}
+	}
+	return answer
+}

@@ -1,0 +1,116 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/cluster/startup"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+)
+
+// requestLimit leaves time for a second request if the first one hangs at the end of an outage.
+func (in *Instance) requestLimit() time.Duration {
+	return in.stretch(min(in.grace()/8, 10*time.Second))
+}
+
+// loadRecord returns nil if there is no record. With a *mandate.Foreign, it still returns the version.
+func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
+	defer cancel()
+	data, version, err := in.cfg.Arbiter.Load(ctx)
+	if err == nil {
+		in.offerStoredSecret(data)
+		r, err = mandate.OpenRecord(data, in.cfg.Sign)
+	}
+	if r != nil {
+		err = r.CheckCluster(in.currentState().Cluster, in.cfg.Node.ClusterName)
+	}
+	in.update(func(k *knowledge) {
+		if r != nil && err == nil {
+			err = in.takeRecord(k, r)
+		}
+		_, foreign := errors.AsType[*mandate.Foreign](err)
+		k.arbiter.asked, k.arbiter.unreadable = true, err != nil && !foreign
+	})
+	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
+		err = fmt.Errorf("%v: %w", named, err)
+	}
+	return r, version, err
+}
+
+// offerStoredSecret lets a newcomer use its cluster's secret. Later it keeps that, also if a copy replaces the record.
+func (in *Instance) offerStoredSecret(data []byte) {
+	k := in.currentState()
+	hasItsCluster := k.Confirmed != 0 && k.arbiter.known != nil
+	if in.cfg.Secret == nil || hasItsCluster {
+		return
+	}
+	if r := mandate.Peek(data); r != nil && r.Secret != "" {
+		in.cfg.Secret.Adopt(r.Secret)
+	}
+}
+
+// takeRecord learns from a record with this cluster's ID, unless that is a copy from another environment. in.mu is held.
+func (in *Instance) takeRecord(k *knowledge, r *mandate.Record) error {
+	last := k.arbiter.lastRead
+	k.arbiter.lastRead = r
+	renewed := r.Renews(last) // nobody renews a copy
+	if renewed {
+		k.Confirmed = max(k.Confirmed, r.Generation)
+	}
+	// While a member has a mandate and a leader, nobody can have taken over from it.
+	stillServes := in.mandateLeft(k) > 0 && k.seat.loop.Leader().Lead != 0
+	if stillServes && r.Generation > k.Confirmed {
+		return &mandate.Foreign{Record: r, Cause: "the record is of a later generation, although this cluster is still serving"}
+	}
+
+	k.Arbiter = r.ID
+	if k.Cluster == 0 {
+		k.HeardOf = r.Cluster // for an operator's recovery
+	}
+	known := k.arbiter.known
+	rolledBack := known.IsAfter(r) && known.Cluster == r.Cluster
+	knownWasACopy := rolledBack && renewed && known.Generation > k.Confirmed
+	if !rolledBack || knownWasACopy {
+		k.arbiter.known = r
+	}
+	return nil
+}
+
+// swap writes a record of this instance's own generation. Nobody may change next afterwards.
+func (in *Instance) swap(ctx context.Context, version string, next *mandate.Record) error {
+	if err := in.write(ctx, version, next); err != nil {
+		return err
+	}
+	in.update(func(k *knowledge) {
+		k.arbiter.known, k.arbiter.lastRead, k.arbiter.proved = next, next, true
+		k.Arbiter, k.Confirmed = next.ID, max(k.Confirmed, next.Generation)
+	})
+	return nil
+}
+
+func (in *Instance) write(ctx context.Context, version string, next *mandate.Record) error {
+	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
+	defer cancel()
+	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), startup.RandomID()
+	if in.cfg.Secret != nil {
+		next.Secret = in.cfg.Secret.ToStore(next.Secret)
+	} else {
+		next.Secret = ""
+	}
+	data, err := next.Seal(in.cfg.Sign)
+	if err != nil {
+		return err
+	}
+	return in.cfg.Arbiter.Swap(ctx, version, data)
+}
+
+func (in *Instance) closeArbiter() error {
+	if store, ok := in.cfg.Arbiter.(io.Closer); ok {
+		return store.Close()
+	}
+	return nil
+}

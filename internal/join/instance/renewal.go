@@ -1,0 +1,167 @@
+package instance
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/workcopy"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/internal/model/membership"
+)
+
+func (in *Instance) member(k *knowledge) mandate.Member {
+	m := mandate.Member{Generation: k.Generation, Roster: k.view.Index, Known: k.arbiter.known}
+	m.LeaderLacksArbiter = in.hasLeader(k) && k.view.Arbiter.Generation == 0
+	m.Supersedes = k.arbiter.recovered
+	if in.mandateLeft(k) > 0 {
+		m.Supersedes = k.Generation
+	}
+	if k.seat == nil {
+		m.Generation, m.Supersedes = k.view.Arbiter.Generation, 0
+		return m
+	}
+	m.Node = k.seat.identity().Incarnation
+	if slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Node == m.Node }) {
+		m.Generation = max(m.Generation, k.view.Arbiter.Generation)
+	}
+	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout())
+	defer cancel()
+	if roster, err := loop.Look(ctx, k.seat.loop, (*replica.Replica).KnownMembers); err == nil {
+		m.Roster = roster.Index
+	}
+	return m
+}
+
+// configuredLimits are this instance's ArbiterGrace and default TTL.
+func (in *Instance) configuredLimits() mandate.Limits {
+	return mandate.Limits{Grace: in.cfg.ArbiterGrace, TTL: fsm.Leases{Others: in.cfg.Node.Limits.DefaultTTL}}
+}
+
+func (in *Instance) freshRecord(cluster uint64) mandate.Record {
+	return mandate.Record{ID: startup.RandomID(), Cluster: cluster, ClusterName: in.cfg.Node.ClusterName, Current: in.configuredLimits()}
+}
+
+// renew writes the record, and gives the node its mandate. A member without a quorum gets none: it only restores a deleted record.
+func (a *arbitration) renew(s *seat, version string, next *mandate.Record, at position) error {
+	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
+		next.Began, next.Longest.TTL = manual, next.Longest.TTL.Covering(fsm.Leases{Others: manual.Pause})
+	}
+	granted, err := a.review(s, next)
+	if err != nil {
+		return nil // the seat has ended or is stuck, which is no fault of the arbiter
+	}
+	before := a.life.Clock.Mark()
+	if err := a.swap(a.life.Ctx, version, next); err != nil || !at.renews {
+		return err
+	}
+	if at.hasLeader {
+		a.peers, a.peersOf = a.currentState().view.Instances, s
+	}
+	if !at.hasLeader && a.leaderlessSince.IsZero() {
+		a.leaderlessSince = time.Now()
+	}
+	kept, err := inTurn(a.Instance, func() (bool, error) { // on disk before the node can lead
+		if a.currentSeat() != s {
+			return false, nil
+		}
+		return true, a.store(func(s *state) { s.Generation = next.Generation })
+	})
+	if kept {
+		granted.Left = next.Current.Grace - next.Current.Grace/100 // less 1 % for clock drift
+		granted.TTL, granted.Tokens, granted.Floor = next.Current.TTL, next.Tokens, next.Floor
+		a.setMandate(s, before, granted)
+		a.hurry() // the next view tells the followers of a longer TTL
+	}
+	return err
+}
+
+// confirmsLeadership reports whether a quorum follows this node now.
+func (in *Instance) confirmsLeadership(s *seat) bool {
+	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout()/2)
+	defer cancel()
+	return s.loop.Leader().Leads && s.loop.CatchUp(ctx)
+}
+
+// review adds what the node knows to a record that was read before. A leader also sets the limits and the
+// marks. The result says whether writing that record allows a change of the voters.
+func (a *arbitration) review(s *seat, next *mandate.Record) (permit replica.Mandate, _ error) {
+	ctx, cancel := context.WithTimeout(a.life.Ctx, a.reportTimeout())
+	defer cancel()
+	confirmed := a.confirmsLeadership(s)
+	type seen struct {
+		replica.Review
+		tokens int64
+	}
+	v, err := loop.Look(ctx, s.loop, func(r *replica.Replica) (v seen) {
+		v.tokens = max(r.Table().LastToken(), int64(r.Status().Commit))
+		if confirmed {
+			v.Review = r.Review()
+		}
+		return v
+	})
+	next.Tokens = max(next.Tokens, v.tokens)
+	if !v.Leads {
+		return permit, err
+	}
+	if wall := time.Now().UnixMicro(); wall < fsm.MaxTokenFloor {
+		next.Tokens = max(next.Tokens, wall)
+	}
+	state := mandate.LeaderState{RaftTerm: v.Term, Configured: a.configuredLimits(), Asked: v.Asked, Survey: v.Table.Survey(v.Now, replica.IsRecord)}
+	a.ledger.Revise(next, &state, time.Now())
+
+	enrolment, learnerNotReported := a.enrolment(v.Roster, s, next.ID)
+	allAreCurrent := !slices.ContainsFunc(a.contacts(), func(c contact) bool { return c.RecordFormat < mandate.RecordFormat })
+	mayPack := allAreCurrent && (enrolment.NotReported == 0 || next.Work.Packed != nil)
+	next.Work = workcopy.Of(v.Term, v.Index, state.Survey.Records, mayPack)
+	a.noteLongLeases(next, &state, allAreCurrent)
+
+	mayChange := mandate.Mark(next, mandate.Pair{A: v.Pair[0], B: v.Pair[1]}, v.Roster.Voters(), enrolment)
+	mayPromoteOneWithoutArbiter := learnerNotReported && !next.Off
+	if mayChange && !mayPromoteOneWithoutArbiter {
+		permit.Term, permit.Roster = v.Term, v.Roster.Index
+	}
+	return permit, nil
+}
+
+func (a *arbitration) enrolment(roster *membership.Roster, own *seat, record uint64) (e mandate.Enrolment, learnerNotReported bool) {
+	contacts := a.contacts()
+	for _, m := range roster.Members {
+		switch i := slices.IndexFunc(contacts, func(c contact) bool { return c.Node == m.Node }); {
+		case m.Node == 0 || m.Node == own.identity().Incarnation:
+		case i < 0:
+			e.NotReported++
+			learnerNotReported = learnerNotReported || !m.Voter
+		case contacts[i].Arbiter != record:
+			e.WithoutArbiter++
+		}
+	}
+	return e, learnerNotReported
+}
+
+// setMandate counts the mandate from before, with the time that the machine has been suspended since.
+func (in *Instance) setMandate(s *seat, before clock.Mark, m replica.Mandate) {
+	in.update(func(k *knowledge) {
+		k.arbiter.mandateOf, k.arbiter.mandateFrom, k.arbiter.mandate = s, before, m.Left
+		k.arbiter.manual, k.arbiter.recovered = mandate.Takeover{}, 0
+	})
+	s.loop.Do(func(r *replica.Replica) {
+		if m.Left > 0 {
+			m.Left -= in.life.Clock.Since(before)
+		}
+		r.SetMandate(m)
+	})
+}
+
+func (in *Instance) mandateLeft(k *knowledge) time.Duration {
+	if k.seat == nil || k.seat != k.arbiter.mandateOf || k.arbiter.mandate == 0 {
+		return 0
+	}
+	return max(0, k.arbiter.mandate-in.life.Clock.Since(k.arbiter.mandateFrom))
+}

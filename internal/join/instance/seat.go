@@ -1,0 +1,132 @@
+package instance
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/protocol"
+	"github.com/raftlock/raftlock/internal/serve/localclient"
+)
+
+// seat is a node, from its start until its removal.
+type seat struct {
+	*nodeTransport
+	node    *raftlock.Node
+	locks   *localclient.Backend
+	resumed bool // it was on the disk at the start
+}
+
+// serves reports whether calls can go to the node. s may be nil.
+func (s *seat) serves() bool {
+	return s != nil && chans.IsClosed(s.in.unique) && chans.IsClosed(s.node.Ready()) && s.node.Err() == nil
+}
+
+// openSeat starts a node on what the disk holds. An empty one asks others for its admission.
+func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {
+	s, cfg := &seat{nodeTransport: newNodeTransport(in), resumed: resumed}, in.cfg.Node
+	cfg.Transport, cfg.Warnings, cfg.Readmit = s.nodeTransport, in.warnings, false // the pilot readmits
+	cfg.ClientAddress, cfg.Logger = in.currentState().clientAddress, slog.New(nodeLog{cfg.Logger.Handler()})
+	cfg.InitialCluster = map[string]string{cfg.Name: in.address()}
+	for _, other := range others {
+		if other.Voter && other.Address != "" {
+			cfg.InitialCluster[other.Name] = other.Address
+		}
+	}
+	if err := in.store(func(s *state) { s.NeedsMandate = in.cfg.Arbiter != nil }); err != nil {
+		return err
+	}
+	if cfg.Storage, err = in.cfg.Disk.Open(); err != nil {
+		return fmt.Errorf("open data directory: %w", err)
+	}
+	if s.node, err = raftlock.Open(cfg); err != nil {
+		return err
+	}
+	s.locks = localclient.BackendOf(s.node.Client())
+	s.locks.SetRetryPolicy(in.currentState().policy)
+	in.update(func(k *knowledge) { k.seat, k.Cluster = s, cmp.Or(k.Cluster, s.identity().ClusterID) })
+	return nil
+}
+
+func (in *Instance) resumeSeat() error {
+	if in.currentState().Recovery.Stopped {
+		return in.readStoppedLog()
+	}
+	err := in.openSeat(nil, true)
+	if errors.Is(err, raftlock.ErrRemoved) {
+		in.formerLog = formerLog{kept: true}
+		return nil
+	}
+	return err
+}
+
+// followRoster takes a seat that the leader offers, or gives up one that it has taken away.
+func (in *Instance) followRoster(k *knowledge) error {
+	place, listed := k.view.Seat(in.Name())
+	if k.seat == nil {
+		if listed && place.Node == 0 && place.Address == in.address() && in.hasLeader(k) && !k.closing {
+			return in.takeSeat(&k.view)
+		}
+		return in.eraseFormerLog(k)
+	}
+	id, ended := k.seat.identity(), k.seat.node.Err()
+	own := listed && (place.Node == id.Incarnation || place.Node == 0 && !id.Started)
+	switch {
+	case errors.Is(ended, raftlock.ErrRemoved), errors.Is(ended, raftlock.ErrDiskLost) && !id.Started:
+	case ended != nil:
+		return ended
+	case id.Started && id.ClusterID != k.Cluster:
+		return fmt.Errorf("%w: the data directory has the log of cluster %x, but this instance belongs to cluster %x; mount the right volume, or start with an empty directory", raftlock.ErrWrongCluster, id.ClusterID, k.Cluster)
+	case own || k.view.Index <= id.JoinedAt: // an older view cannot know of this seat
+		return nil
+	}
+	if err := in.stopNode(k.seat.node); err != nil {
+		return err
+	}
+	in.update(func(k *knowledge) { k.seat, k.inbound = nil, nil })
+	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "client", "why", "it was removed from the members")
+	in.formerLog = formerLog{kept: true, node: id.Incarnation}
+	if err := in.store(func(s *state) { s.Generation, s.NeedsMandate = 0, false }); err != nil {
+		return err
+	}
+	return in.eraseFormerLog(k)
+}
+
+// formerLog is the log of a seat that was taken away. It is the last one if all voters close meanwhile.
+type formerLog struct {
+	kept bool
+	node uint64 // 0 if the seat was lost before this start
+}
+
+// eraseFormerLog does so when a leader that stays has confirmed the removal.
+func (in *Instance) eraseFormerLog(k *knowledge) error {
+	seated := slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Voter && s.Node == in.formerLog.node })
+	if !in.formerLog.kept || !in.hasLeader(k) || k.view.LeaderCloses || seated {
+		return nil
+	}
+	return in.erase()
+}
+
+// readFormerLog offers that log to a recovery. Only then is it worth reading.
+func (in *Instance) readFormerLog() error {
+	if !in.formerLog.kept || in.stoppedNode != 0 {
+		return nil
+	}
+	return in.readStoppedLog()
+}
+
+func (in *Instance) takeSeat(v *protocol.View) error {
+	if err := in.erase(); err != nil {
+		return err
+	}
+	if in.cfg.Arbiter != nil {
+		in.update(func(k *knowledge) { k.Generation = v.Arbiter.Generation }) // openSeat saves it
+	}
+	in.cfg.Audit.Info("role", "instance", in.Name(), "role", "member", "why", "the leader has chosen it")
+	return in.openSeat(v.Seats, false)
+}

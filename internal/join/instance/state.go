@@ -1,0 +1,126 @@
+package instance
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
+	"github.com/raftlock/raftlock/internal/join/liverecovery"
+)
+
+// Disk is an instance's data directory. One goroutine uses it at a time.
+type Disk interface {
+	// Load returns what Save has stored last, or nil. Save is atomic and durable.
+	// With needsMandate, builds that do not know of mandates must refuse the directory.
+	Load() ([]byte, error)
+	Save(state []byte, needsMandate bool) error
+	// Member returns the name of the stored member, or "" if none belongs to a cluster.
+	Member() (string, error)
+	// Open opens the member's storage. Erase empties it, while it is closed.
+	Open() (raftlock.Storage, error)
+	Erase() error
+	Close() error
+}
+
+// state outlasts an instance's seats. Its JSON is part of the disk format. census.Report
+// explains most fields.
+type state struct {
+	ID           uint64        `json:"id,string"`
+	Name         string        `json:"name"`
+	KnowsCluster bool          `json:"met,omitempty"`
+	Cluster      uint64        `json:"cluster,string,omitempty"`
+	Promise      string        `json:"promise,omitempty"`
+	Pause        time.Duration `json:"pause_ns,omitempty"` // of the cluster's founding
+	// Discard: the member's storage is half made or half erased, and must not be started.
+	Discard bool `json:"discard,omitempty"`
+
+	// Address is where other instances reach this one.
+	Address string `json:"address,omitempty"`
+	// CopyOf is where another process has answered with this directory's ID.
+	CopyOf string `json:"copy_of,omitempty"`
+
+	// Roster is the index of the newest view. A leader with an older one may be from before a recovery.
+	Roster   uint64               `json:"roster,string,omitempty"`
+	HeardOf  uint64               `json:"heard_of,string,omitempty"`
+	Recovery liverecovery.Attempt `json:"recovery,omitzero"`
+
+	// Arbiter is the ID of the record that it has read last. Generation is that of its seat; 0 if that is not known.
+	Arbiter    uint64 `json:"arbiter,string,omitempty"`
+	Generation int64  `json:"generation,string,omitempty"`
+	// Confirmed is the newest generation that is known to be of this environment: the instance has written
+	// its record, has seen that renewed, or has followed its leader.
+	Confirmed int64 `json:"confirmed,string,omitempty"`
+	// NeedsMandate: its seat has run with an arbiter. The others rely on that, also after a restart.
+	NeedsMandate bool `json:"needs_mandate,omitempty"`
+}
+
+// load reads the disk, and reports whether it has a member.
+func (in *Instance) load() (seated bool, err error) {
+	text, err := in.cfg.Disk.Load()
+	if err != nil {
+		return false, err
+	}
+	if text != nil {
+		if err := json.Unmarshal(text, &in.stored); err != nil {
+			return false, fmt.Errorf("%w: the state of the instance: %w; if the cluster has a quorum, empty the directory", raftlock.ErrCorrupt, err)
+		}
+	}
+	s, member := in.stored, ""
+	if err := s.refuseCopy(); err != nil {
+		return false, err
+	}
+	if s.NeedsMandate && in.cfg.Arbiter == nil {
+		return false, fmt.Errorf("%w: it belongs to a member with an arbiter: set Arbiter again, or start this instance with an empty directory", raftlock.ErrWrongCluster)
+	}
+	if in.cfg.Arbiter == nil {
+		s.Arbiter, s.Confirmed = 0, 0
+	}
+	if !s.Discard {
+		if member, err = in.cfg.Disk.Member(); err != nil {
+			return false, err
+		}
+	}
+	s.ID, s.Address = cmp.Or(s.ID, startup.RandomID()), in.cfg.Address
+	s.Name = cmp.Or(in.cfg.Node.Name, member, s.Name, fmt.Sprintf("%.57s-%06x", in.cfg.Host, s.ID&0xffffff))
+	in.mu.arbiter.metOneWithout = member != "" && !s.NeedsMandate // it was such a one itself
+	in.mu.state, in.mu.clientAddress, in.cfg.Node.Name = s, in.cfg.Node.ClientAddress, s.Name
+	return member != "", nil
+}
+
+// store saves the state with a change, and only then lets others hear of the change.
+// Only the goroutine of run calls it, and Open before that.
+func (in *Instance) store(change func(*state)) error {
+	next := in.currentState().state
+	if change(&next); next != in.stored {
+		text, err := json.Marshal(next)
+		if err == nil {
+			err = in.cfg.Disk.Save(text, next.NeedsMandate)
+		}
+		if err != nil {
+			return fmt.Errorf("save the state of the instance: %w", err)
+		}
+		in.stored = next
+	}
+	in.update(func(k *knowledge) { change(&k.state) })
+	return nil
+}
+
+// flush saves what this instance has heard.
+func (in *Instance) flush() error { return in.store(func(*state) {}) }
+
+func (in *Instance) setDiscard(on bool) error { return in.store(func(s *state) { s.Discard = on }) }
+
+// erase empties the member's storage.
+func (in *Instance) erase() error {
+	in.formerLog, in.stoppedLog, in.stoppedNode = formerLog{}, liverecovery.Log{}, 0
+	if err := in.store(func(s *state) { s.Discard, s.Generation, s.NeedsMandate = true, 0, false }); err != nil {
+		return err
+	}
+	if err := in.cfg.Disk.Erase(); err != nil {
+		return fmt.Errorf("erase the data of a former member: %w", err)
+	}
+	return in.setDiscard(false)
+}

@@ -1,0 +1,249 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/internal/adapter/logstate"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/cluster/startup"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
+	"github.com/raftlock/raftlock/internal/join/liverecovery"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/workcopy"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+// A takeover is a live recovery by one instance. The arbiter's compare-and-swap replaces the
+// promises of the others: they can get no mandate afterwards, and follow the new leader.
+//
+// The instance stops its node, so that its log is final. It claims the next generation with one write
+// of the record. Then it becomes that generation's only voter, or resumes its seat if the claim has failed.
+
+// claimTries is how often an instance asks whether its takeover was written.
+const claimTries = 5
+
+// tryTakeover begins a generation if the rules allow it. Otherwise it notes what the instance waits for.
+func (a *arbitration) tryTakeover(read *mandate.Record, version string, at position) (tried bool, _ error) {
+	k := a.currentState()
+	fresh := a.freshRecord(startup.RandomID())
+	fresh.Longest.TTL.Others = a.cfg.InitPause
+
+	reason, obstacle := mandate.MayTakeOver(read, a.candidate(&k, read, at))
+	var asked []liverecovery.Survivor
+	onlyDelaysItsEnd := k.closing && (k.seat == nil || reason == mandate.WasClosed)
+	switch {
+	case obstacle != nil && a.cannotReachCluster(&k):
+		obstacle = k.arbiter.unreached
+	case obstacle != nil:
+	case !chans.IsClosed(a.unique), onlyDelaysItsEnd:
+		obstacle = errors.New("this instance is starting or stopping")
+	case reason != mandate.LastOfTwo:
+		asked = a.findSurvivors()
+		obstacle = mandate.Yields(k.ID, reason, cmp.Or(read, k.arbiter.known, &fresh), asked)
+	}
+	a.update(func(k *knowledge) { k.arbiter.obstacle = obstacle })
+	if obstacle != nil {
+		return false, nil
+	}
+
+	from, err := inTurn(a.Instance, a.stopForTakeover)
+	if err != nil || from == nil {
+		return true, err
+	}
+	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
+	next, pause := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Random: startup.RandomID()})
+	next.Work = mandate.NewestWork(next.Work, asked)
+	switch {
+	case reason == mandate.LastOfTwo && !read.Pair.Describes(from.node, from.log.Seats):
+		err = errors.New("the record names a pair, but the voters have changed since")
+	case next.Generation > fsm.MaxTokenFloor:
+		err = errors.New("the recorded tokens are out of range")
+	default:
+		err = a.claim(version, &next)
+	}
+	if err != nil && !errors.Is(err, arbiter.ErrConflict) {
+		a.watch.Failed(time.Now()) // also, an arbiter that takes no writes has kept the cluster from renewing
+	}
+	_, ended := inTurn(a.Instance, func() (bool, error) { return true, a.finishTakeover(from, &next, pause, err == nil) })
+	return true, errors.Join(err, ended)
+}
+
+func (a *arbitration) candidate(k *knowledge, read *mandate.Record, at position) mandate.Candidate {
+	c := mandate.Candidate{
+		Known: k.arbiter.known, Confirmed: k.Confirmed, Unchanged: a.watch.Unchanged, TrustsPair: a.watch.TrustsPair(k.viewAt), TrustsClosed: a.watch.TrustsClosed(),
+		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster,
+	}
+	if !a.cfg.hasJoin() {
+		// A restart in the same place need not wait, unless the database was away, as it is during a restore.
+		restarts := read != nil && read.Writer == k.Address && !a.watch.HasFailed
+		c.Defers, c.AwaitsRepair = k.seat == nil, !restarts && !a.watch.SawWrite
+	}
+	if at.alone && read != nil && read.Generation == k.Generation {
+		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended
+	}
+	return c
+}
+
+// ownNode is the raft id of the running or stopped node; 0 if there is none.
+func (in *Instance) ownNode() uint64 {
+	if s := in.currentSeat(); s != nil {
+		return s.identity().Incarnation
+	}
+	return in.stoppedNode
+}
+
+// remains is what a generation would begin with.
+type remains struct {
+	attempt uint64 // changes if the instance follows a leader, or an operator's recovery
+	stopped bool   // its node ran before
+	node    uint64
+	log     liverecovery.Log
+	last    int64 // the highest index or token
+	survey  fsm.Survey
+}
+
+// stopForTakeover stops the node, so that its log no longer changes. It returns nil if a leader has appeared.
+func (in *Instance) stopForTakeover() (*remains, error) {
+	k := in.currentState()
+	if in.knowsLeader(&k) {
+		return nil, nil
+	}
+	from := &remains{stopped: k.seat != nil}
+	err := in.readFormerLog()
+	if err == nil && from.stopped {
+		err = in.promise(startup.RandomID())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("take over: %w", err)
+	}
+	from.attempt, from.node, from.log = in.stored.Recovery.ID, in.stoppedNode, in.stoppedLog
+	if from.log.Index == 0 {
+		return from, nil
+	}
+	s, err := in.readLog()
+	if err != nil {
+		return nil, fmt.Errorf("take over: %w", err)
+	}
+	from.survey, from.last = surveyOf(s), max(int64(from.log.Index), s.Table.LastToken())
+	return from, nil
+}
+
+func (in *Instance) readLog() (s *logstate.State, _ error) {
+	err := in.withStorage(func(disk raftlock.Storage) (err error) {
+		s, _, err = logstate.Read(disk)
+		return err
+	})
+	return s, err
+}
+
+func surveyOf(s *logstate.State) fsm.Survey {
+	return s.Table.View().Survey(s.Table.Now(), replica.IsRecord)
+}
+
+// claim writes a generation's first record, and finds out what has come of a write without an answer.
+// It does not write again: the database may have failed over meanwhile, and lost another instance's claim.
+// After an error, nobody installs that generation. If its record still lands, it is abandoned.
+func (a *arbitration) claim(version string, next *mandate.Record) error {
+	err := a.swap(a.life.Ctx, version, next)
+	for try := 0; err != nil && try < claimTries; try++ {
+		read, now, failed := a.loadRecord(a.life.Ctx)
+		switch {
+		case failed == nil && read != nil && read.Generation == next.Generation:
+			return nil
+		case errors.Is(err, arbiter.ErrConflict), failed == nil && now != version:
+			return arbiter.ErrConflict
+		}
+		_ = a.life.Pause(a.life.Ctx, a.renewalInterval()/3)
+	}
+	return err
+}
+
+// finishTakeover makes this instance the only voter of the generation that it has claimed.
+// Without a claim, its node goes on.
+func (in *Instance) finishTakeover(from *remains, r *mandate.Record, pause fsm.Leases, claimed bool) error {
+	k := in.currentState()
+	hasMovedOn := k.Recovery.ID != from.attempt || k.seat != nil // it has followed a leader, or an operator's recovery
+	joinedAnotherCluster := k.Cluster != 0 && k.Cluster != r.Cluster
+	switch {
+	case hasMovedOn, claimed && joinedAnotherCluster:
+		return nil
+	case !claimed && from.stopped:
+		if err := in.endRecovery(func(*state) {}); err != nil {
+			return err
+		}
+		return in.resumeSeat()
+	case !claimed:
+		return nil
+	}
+	log := in.stoppedLog
+	if k.Generation == 0 { // a restore gives a log the highest indexes, however old the backup is
+		log = liverecovery.Log{}
+	}
+	options := logstate.Options{Now: time.Now(), Pause: &pause.Others, Reserved: pause.ByName, Floor: r.Generation, Records: in.workBeyond(r, &log)}
+	in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = mandate.Takeover{}, 0 })
+	if err := in.beginGeneration(r.Cluster, r.Generation, options); err != nil {
+		return fmt.Errorf("take over: %w", err)
+	}
+	in.logTakeover(r, len(options.Records))
+	return in.openSeat(nil, false)
+}
+
+// workBeyond returns the record's copy of finished work, if that is newer than the log.
+func (in *Instance) workBeyond(r *mandate.Record, log *liverecovery.Log) []fsm.Record {
+	records, err := r.Work.Beyond(log.Term, log.Index)
+	if err != nil {
+		in.log.Warn("the arbiter's copy of finished work is damaged; that work may repeat", "error", err)
+	}
+	return records
+}
+
+func (in *Instance) logTakeover(r *mandate.Record, jobRecords int) {
+	t := r.Began
+	if t.Reason == mandate.Bootstrap {
+		in.cfg.Audit.Info("init", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "pause", t.Pause, "token_above", r.Generation)
+		return
+	}
+	in.cfg.Audit.Info("takeover", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "generation", r.Generation,
+		"reason", t.Reason, "pause", t.Pause, "job_records", jobRecords, "may_have_lost", t.Lost())
+	if t.Lost() != "" {
+		in.log.Warn("took over the cluster; it grants no locks until the recovery pause ends",
+			"reason", t.Reason, "pause", t.Pause, "locks_that_wait_longer", t.Reserved, "may_have_lost", t.Lost())
+	}
+}
+
+// mayPack reports whether the leader has found that all instances read a packed copy of finished work.
+func (k *knowledge) mayPack() bool {
+	return k.arbiter.known != nil && k.arbiter.known.Work.Packed != nil
+}
+
+// unsavedWork is for an instance that takes over, although this one has the better log.
+func (in *Instance) unsavedWork(k *knowledge, log *liverecovery.Log) *workcopy.Copy {
+	if !k.arbiter.unreadable || k.seat == nil || log.Index == 0 || in.knowsLeader(k) {
+		return nil
+	}
+	left, err := k.seat.survey(in.life.Ctx)
+	if err != nil {
+		return nil
+	}
+	return new(workcopy.Of(log.Term, log.Index, left.Records, k.mayPack()))
+}
+
+func (s *seat) survey(ctx context.Context) (fsm.Survey, error) {
+	type table struct {
+		view fsm.View
+		now  command.Time
+	}
+	t, err := loop.Look(ctx, s.loop, func(r *replica.Replica) table { return table{r.Table().View(), r.EstimatedTime()} })
+	if err != nil {
+		return fsm.Survey{}, err
+	}
+	return t.view.Survey(t.now, replica.IsRecord), nil
+}

@@ -1,0 +1,203 @@
+package mandate
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/base/sockerr"
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/liverecovery"
+	"github.com/raftlock/raftlock/internal/join/workcopy"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+// TakeoverReason says why a generation may begin. The values are stored, and are those of a metric's label.
+type TakeoverReason string
+
+// The reasons.
+const (
+	Bootstrap TakeoverReason = "bootstrap"
+	WasClosed TakeoverReason = "closed"
+	LastOfTwo TakeoverReason = "pair"
+	Abandoned TakeoverReason = "abandoned"
+	Manual    TakeoverReason = "manual"
+)
+
+// Candidate is an instance without a leader.
+type Candidate struct {
+	// Known is the newest record that it has seen; it may be nil.
+	Known *Record
+	// Confirmed is the newest generation that it has belonged to or followed, or 0.
+	Confirmed int64
+	// Unchanged, TrustsPair and TrustsClosed are those of its Watch. Interval is its RenewalInterval.
+	Unchanged, Interval      time.Duration
+	TrustsPair, TrustsClosed bool
+	// Alone is its raft id if it has waited long enough for another voter. Otherwise it is 0.
+	Alone        uint64
+	KnowsCluster bool
+	// Without Join, it cannot ask whether others run. So it waits a little longer, for them to write first.
+	//
+	// Defers: it has no log, and a survivor may have one. AwaitsRepair: it has not seen the cluster close,
+	// so the closed mark may come from a backup, and a running cluster may be about to replace it.
+	Defers, AwaitsRepair bool
+}
+
+// ErrOff is why nobody takes over a record that is off.
+var ErrOff = errors.New("the arbiter is off, because an instance without it was a member: if all voters are gone for good, " +
+	"run `raftlock recover --live`, or delete the record and restart the instances")
+
+// MayTakeOver returns why the candidate may replace the record now (rules 3 to 6). read is nil if that is missing.
+// Otherwise the error says what it waits for.
+func MayTakeOver(read *Record, c Candidate) (TakeoverReason, error) {
+	if read == nil && c.Known == nil {
+		return mayBootstrap(c)
+	}
+	r := newest(read, c.Known)
+	intact := read != nil && !c.Known.IsAfter(read) && read.Generation >= c.Confirmed // neither deleted nor rolled back
+	isClosed := intact && c.TrustsClosed && read.Closed.Node != 0
+	headStart := 2 * c.Interval
+	wait := r.Longest.Grace
+	switch {
+	case isClosed && c.AwaitsRepair:
+		wait = headStart
+	case isClosed:
+		wait = 0
+	case c.Defers:
+		wait += headStart
+	}
+	switch {
+	case r.Off:
+		return "", ErrOff
+	case isClosed && c.Unchanged >= wait:
+		return WasClosed, nil
+	case intact && c.TrustsPair && read.Pair.Has(c.Alone):
+		return LastOfTwo, nil
+	case c.Unchanged >= wait:
+		return Abandoned, nil
+	}
+	return "", fmt.Errorf("the arbiter's record was last written from %.100q; unless a voter renews it, an instance takes over in %v",
+		r.Writer, (wait - c.Unchanged).Round(time.Second))
+}
+
+func mayBootstrap(c Candidate) (TakeoverReason, error) {
+	if c.KnowsCluster {
+		return "", errors.New("the arbiter has no record of this cluster: restart voters to restore the quorum, or run `raftlock recover --live`")
+	}
+	if c.Unchanged < missedRenewals*c.Interval { // a living cluster would write a deleted record again
+		return "", errors.New("the arbiter has no record, so a cluster is bootstrapped in a few seconds")
+	}
+	return Bootstrap, nil
+}
+
+// Yields returns why an instance leaves the takeover to others, or nil. asked includes the instance itself.
+//
+// Among instances with the same record, the compare-and-swap decides, and this only chooses the best log.
+// But safety depends on it where there is no such record: at a bootstrap, and if instances have different ones.
+func Yields(self uint64, reason TakeoverReason, r *Record, asked []liverecovery.Survivor) error {
+	own := liverecovery.Survivor{Answer: census.Answer{Report: census.Report{ID: self}}}
+	for _, s := range asked {
+		if s.Err == nil && s.Report.ID == self {
+			own = s
+		}
+	}
+	var unanswered []census.Answer
+	for _, s := range asked {
+		inAnotherCluster := s.NamedCluster() != 0 && s.NamedCluster() != r.Cluster
+		knowsAnOlderCluster := reason == Bootstrap && s.Report.KnowsCluster
+		nobodyListens := sockerr.Is(s.Err, syscall.ECONNREFUSED)
+		sameRecord := s.Report.Arbiter == r.ID
+		switch {
+		case inAnotherCluster, knowsAnOlderCluster:
+			return fmt.Errorf("%s knows of a cluster that does not have the arbiter's record", s.Address)
+		case reason == WasClosed && errors.Is(s.Err, census.ErrOtherGeneration):
+			return fmt.Errorf("%s knows of another generation, so the closed record may come from a backup", s.Address)
+		case nobodyListens:
+		case s.Err != nil:
+			unanswered = append(unanswered, s.Answer)
+		case s.HasLeader:
+			return fmt.Errorf("%s is connected to a leader", s.Report.Name)
+		case s.Report.ArbiterFails, s.Report.ID == self:
+		case sameRecord && s.Log.Compare(&own.Log) > 0:
+			return fmt.Errorf("%s has a better log, and is about to take over", s.Report.Name)
+		case !sameRecord && goesFirst(&s.Report, &own.Report):
+			return fmt.Errorf("%s is about to start the cluster; if that lasts, check that both instances use the same arbiter", s.Report.Name)
+		}
+	}
+	if reason == Bootstrap {
+		return census.Unanswered(unanswered)
+	}
+	return nil
+}
+
+// goesFirst orders instances that may use different records: first those that have found one, and then by ID.
+// An instance without an arbiter never takes over.
+func goesFirst(other, own *census.Report) bool {
+	if other.RecordFormat == 0 {
+		return false
+	}
+	if otherHasRecord, ownHasRecord := other.Arbiter != 0, own.Arbiter != 0; otherHasRecord != ownHasRecord {
+		return otherHasRecord
+	}
+	return other.ID < own.ID
+}
+
+// NextFloor is where the tokens and indexes of an operator's recovery begin. now is the wall clock.
+func (r *Record) NextFloor(now time.Time) int64 { return aheadOfClock(r.bound(), now) }
+
+// aheadOfClock raises a floor to a day ahead of the clock, as init and recover do. So tokens also rise if the record is lost.
+func aheadOfClock(floor int64, now time.Time) int64 {
+	byClock := now.UnixMicro() + fsm.TokenLead
+	if byClock < fsm.MaxTokenFloor {
+		return max(floor, byClock)
+	}
+	return floor
+}
+
+// Claim is what an instance would begin a generation with.
+type Claim struct {
+	Takeover // without its pause
+	// Last is the highest index or token in its log, and Left is what that holds. Both are zero without a log.
+	Last   int64
+	Left   fsm.Survey
+	Random uint64
+}
+
+// Successor returns the first record of the next generation, and how long each lock must wait.
+// fresh is used if there was no record.
+//
+// The tokens rise by no more than the time that has passed. So they do not outrun the clock, which
+// keeps them rising even if a failover loses this record, or somebody deletes it.
+func Successor(read, known *Record, fresh Record, c *Claim) (r Record, pause fsm.Leases) {
+	r = fresh
+	if read != nil || known != nil {
+		r = newest(read, known)
+	}
+	r.Tokens = max(r.Tokens, c.Last) // a log from a backup begins at its own floor
+	lastToken := r.Tokens
+	switch c.Reason {
+	case LastOfTwo: // its log has all leases and tokens
+	case WasClosed:
+		pause = read.Closed.Pause
+	default:
+		pause, lastToken = r.Longest.TTL, r.lastToken()
+	}
+	pause = pause.Covering(fsm.Leases{Others: time.Duration(c.Left.Pause)})    // of an earlier takeover, or of an operator's restore
+	r.Generation = aheadOfClock(lastToken+1, c.At) + int64(c.Random%1_000_000) // two instances may come to the same floor
+	r.Tokens, r.Floor = r.Generation, 0
+	r.Began = c.Takeover
+	r.Began.Pause, r.Began.Reserved = pause.Others, len(pause.ByName)
+	r.Longest = r.Longest.covering(r.Current).covering(Limits{TTL: pause.Covering(c.Left.Held)})
+	return r, pause
+}
+
+// NewestWork is the newest of a record's copy and those of the survivors.
+func NewestWork(w workcopy.Copy, asked []liverecovery.Survivor) workcopy.Copy {
+	for _, s := range asked {
+		if s.Work != nil && s.Log.Compare(&liverecovery.Log{Term: w.Term, Index: w.Index}) > 0 {
+			w = *s.Work
+		}
+	}
+	return w
+}

@@ -1,0 +1,101 @@
+package mandate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/liverecovery"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+func TestReasonsForATakeover(t *testing.T) {
+	longer := recordOf(200, 9, func(r *Record) { r.Longest.Grace = time.Hour })
+	for name, c := range map[string]struct {
+		read *Record
+		c    Candidate
+		want TakeoverReason
+	}{
+		"missing for a moment":      {nil, Candidate{Unchanged: 8 * time.Second}, ""},
+		"missing":                   {nil, Candidate{Unchanged: 9 * time.Second}, Bootstrap},
+		"missing, but met":          {nil, Candidate{Unchanged: time.Hour, KnowsCluster: true}, ""},
+		"deleted":                   {nil, Candidate{Unchanged: 59 * time.Second, Known: recordOf(200, 9, closed)}, ""},
+		"deleted long ago":          {nil, Candidate{Unchanged: time.Minute, Known: recordOf(200, 9)}, Abandoned},
+		"within the grace":          {recordOf(200, 9), Candidate{Unchanged: 59 * time.Second}, ""},
+		"after the grace":           {recordOf(200, 9), Candidate{Unchanged: time.Minute}, Abandoned},
+		"within an older grace":     {longer, Candidate{Unchanged: time.Minute}, ""},
+		"off":                       {recordOf(200, 9, off, closed), Candidate{Unchanged: time.Hour}, ""},
+		"closed":                    {recordOf(200, 9, closed), Candidate{}, WasClosed},
+		"rolled back to closed":     {recordOf(100, 3, closed), Candidate{Known: recordOf(200, 9)}, ""},
+		"one of the pair":           {recordOf(200, 9, paired), Candidate{Alone: 2}, LastOfTwo},
+		"another than the pair":     {recordOf(200, 9, paired), Candidate{Alone: 3}, ""},
+		"rolled back to a pair":     {recordOf(200, 3, paired), Candidate{Alone: 2, Known: recordOf(200, 9)}, ""},
+		"pair after an outage":      {recordOf(200, 9, paired), Candidate{Alone: 2}, ""},
+		"closed after an outage":    {recordOf(200, 9, closed), Candidate{}, ""},
+		"closed, but it cannot ask": {recordOf(200, 9, closed), Candidate{Unchanged: 5 * time.Second, AwaitsRepair: true}, ""},
+		"closed, and not repaired":  {recordOf(200, 9, closed), Candidate{Unchanged: 6 * time.Second, AwaitsRepair: true}, WasClosed},
+		"defers":                    {recordOf(200, 9), Candidate{Unchanged: time.Minute, Defers: true}, ""},
+		"no pair, and not alone":    {recordOf(200, 9), Candidate{}, ""},
+	} {
+		trusts := !strings.HasSuffix(name, "after an outage")
+		c.c.Interval, c.c.TrustsPair, c.c.TrustsClosed = 3*time.Second, trusts, trusts
+		if got, err := MayTakeOver(c.read, c.c); got != c.want || (err == nil) != (got != "") {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestTakeoverYieldsToOthers(t *testing.T) {
+	other := func(r census.Report, remains liverecovery.Remains) liverecovery.Survivor {
+		return liverecovery.Survivor{Answer: census.Answer{Report: r}, Remains: remains}
+	}
+	better := liverecovery.Remains{Log: liverecovery.Log{Term: 2, Index: 1}}
+	for _, c := range []struct {
+		reason TakeoverReason
+		other  liverecovery.Survivor
+		want   string
+	}{
+		{Abandoned, other(census.Report{Arbiter: 1}, better), "better log"},
+		{Abandoned, other(census.Report{Arbiter: 1, ArbiterFails: true}, better), "<nil>"},
+		{Abandoned, other(census.Report{Arbiter: 1}, liverecovery.Remains{Log: liverecovery.Log{Term: 1, Index: 5}}), "<nil>"},
+		{Abandoned, other(census.Report{}, liverecovery.Remains{HasLeader: true}), "connected to a leader"},
+		{WasClosed, other(census.Report{Cluster: 8}, liverecovery.Remains{}), "knows of a cluster"},
+		{Abandoned, liverecovery.Survivor{Answer: census.Answer{Err: context.DeadlineExceeded}}, "<nil>"},
+		{Bootstrap, liverecovery.Survivor{Answer: census.Answer{Err: context.DeadlineExceeded}}, "has not answered"},
+		{Bootstrap, liverecovery.Survivor{Answer: census.Answer{Err: errors.Join(syscall.ECONNREFUSED)}}, "<nil>"},
+		{Abandoned, other(census.Report{ID: 4, Arbiter: 2, RecordFormat: 2}, liverecovery.Remains{}), "same arbiter"},
+		{Abandoned, other(census.Report{ID: 6, Arbiter: 2, RecordFormat: 2}, liverecovery.Remains{}), "<nil>"},
+		{Abandoned, other(census.Report{ID: 4, RecordFormat: 2}, liverecovery.Remains{}), "<nil>"},
+		{Abandoned, other(census.Report{ID: 4, Arbiter: 1, RecordFormat: 2}, liverecovery.Remains{}), "<nil>"},
+		{Bootstrap, other(census.Report{KnowsCluster: true}, liverecovery.Remains{}), "knows of a cluster"},
+	} {
+		self := other(census.Report{ID: 5, Arbiter: 1}, liverecovery.Remains{Log: liverecovery.Log{Term: 1, Index: 5}})
+		if err := Yields(5, c.reason, recordOf(200, 9), []liverecovery.Survivor{c.other, self}); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s beside %+v: %v", c.reason, c.other, err)
+		}
+	}
+}
+
+func TestSuccessorIsAboveItsPredecessorWhateverTheClockSays(t *testing.T) {
+	read := recordOf(time.Now().UnixMicro(), 9, closed, paired)
+	for reason, want := range map[TakeoverReason]struct{ pause, margin time.Duration }{
+		Abandoned: {30 * time.Second, time.Minute}, WasClosed: {time.Second, 0}, LastOfTwo: {time.Millisecond, 0},
+	} {
+		for _, clock := range []time.Time{time.Unix(0, 0), time.Now().AddDate(500, 0, 0)} {
+			got, pause := Successor(read, read, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: clock}, Left: fsm.Survey{Pause: command.Span(time.Millisecond)}})
+			if lead := got.Generation - read.Tokens; lead != want.margin.Microseconds()+1 {
+				t.Errorf("%s at %v: the tokens rise by %d", reason, clock, lead)
+			}
+			marked := got.Pair.Has(1) || got.Closed.Node != 0
+			if pause.Others != want.pause || got.Began.Pause != want.pause || got.Longest.TTL.Others < want.pause || marked || got.Cluster != read.Cluster {
+				t.Errorf("%s: %+v", reason, got)
+			}
+		}
+	}
+}

@@ -12,7 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -92,9 +92,9 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 // has gone.
 func endedLook(ctx context.Context, op string) error {
 	if ctx.Err() != nil {
-		return localclient.ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
+		return nodebackend.ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
 	}
-	return localclient.ErrorOf(op, failure.MemberGone, nil)
+	return nodebackend.ErrorOf(op, failure.MemberGone, nil)
 }
 
 // AddMember adds a member that the others reach at peerAddress. Start it afterwards, with empty
@@ -188,7 +188,7 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 func changeFault(op, field, value, why string) error {
 	f := failure.New(pb.ErrorCode_INVALID_ARGUMENT, failure.OutcomeNotProposed, "%s %s", field, why)
 	f.Details["field"], f.Details["value"] = field, fmt.Sprintf("%.64q", value)
-	return localclient.ErrorOf(op, f, nil)
+	return nodebackend.ErrorOf(op, f, nil)
 }
 
 // tenancy finds out who has a name now. What is removed or replaced is that one,
@@ -248,7 +248,7 @@ func changeError(op string, f *failure.Failure, cause error) error {
 	if f.Details[failure.DetailChange] != "" {
 		f = f.Because(f.Message) // a remote caller gets only the text of the inner error
 	}
-	err := localclient.ErrorOf(op, f, cause)
+	err := nodebackend.ErrorOf(op, f, cause)
 	switch f.Details[failure.DetailChange] {
 	case failure.ChangeExists:
 		return fmt.Errorf("%w: %w", ErrMemberExists, err)

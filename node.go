@@ -23,8 +23,8 @@ import (
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/monitor"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/serve/watchlog"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -44,8 +44,8 @@ import (
 //	dialer       1 per member not yet joined       internal/cluster/peers
 //	admission    1 per request to join             internal/cluster/peers
 //	matcher      1 while patterns are watched      internal/serve/watchlog
-//	withdrawal   1 per abandoned call              internal/serve/localclient
-//	survey       1 per member, for a status        internal/serve/localclient
+//	withdrawal   1 per abandoned call              internal/serve/nodebackend
+//	survey       1 per member, for a status        internal/serve/nodebackend
 //	reporter     1 while a nested call waits long  internal/call/diagnostics
 //	monitor      1 while it has reports, and 1     internal/serve/monitor
 //	             per message in flight
@@ -55,7 +55,7 @@ type Node struct {
 	bootstrap *startup.Bootstrap
 	loop      *loop.Loop
 	peers     *peers.Peers
-	local     *localclient.Member
+	local     *nodebackend.Member
 	watchers  *watchlog.Log
 	recorder  *observe.Recorder
 	monitor   *monitor.Monitor
@@ -141,7 +141,7 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	if instance, ok := cfg.Transport.(interface{ Conditions() client.Conditions }); ok && managed {
 		conditions = instance.Conditions
 	}
-	n.local = localclient.New(localclient.Config{
+	n.local = nodebackend.New(nodebackend.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,

@@ -12,7 +12,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -228,7 +228,7 @@ func TestDeadlineBetweenTwoCallsKeepsTheLastAnswer(t *testing.T) {
 			if ctx.Err() != nil {
 				return m.RaftLockClient.Acquire(ctx, req)
 			}
-			return nil, localclient.ErrorOf("Acquire", failure.Paused(time.Minute), nil)
+			return nil, nodebackend.ErrorOf("Acquire", failure.Paused(time.Minute), nil)
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 1050*time.Millisecond)
 		defer cancel()

@@ -59,7 +59,7 @@ func Dial(cfg Config) (Client, error) {
 		cfg.DialOptions = slices.Insert(cfg.DialOptions, 0, grpc.WithTransportCredentials(source.Credentials(nil)))
 	}
 
-	c, err := newRemote(cfg, stream)
+	c, err := newClusterClient(cfg, stream)
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}

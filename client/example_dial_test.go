@@ -11,8 +11,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 // oneMember serves a cluster of one in memory, in place of members on machines of
@@ -24,7 +24,7 @@ func oneMember() (dialer grpc.DialOption, end func(), err error) {
 	}
 	listener := bufconn.Listen(1 << 16)
 	server := lockservice.NewServer(lockservice.New(lockservice.Config{
-		Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader,
+		Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader,
 	}), nil)
 	served := make(chan struct{})
 	go func() {

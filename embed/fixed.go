@@ -12,7 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 // node lets fixed embed a raftlock.Node, and have a method Node.
@@ -53,7 +53,7 @@ func openFixed(a *assembly) (core, error) {
 
 func (f fixed) Name() string               { return f.name }
 func (f fixed) Node() *raftlock.Node       { return f.node }
-func (f fixed) Backend() backend.Backend   { return localclient.BackendOf(f.Client()) }
+func (f fixed) Backend() backend.Backend   { return nodebackend.BackendOf(f.Client()) }
 func (f fixed) notReady(ended error) error { return explainByHealth(f.Backend(), ended) }
 func (fixed) listens() bool                { return true }
 func (fixed) Leave()                       {}

@@ -37,7 +37,7 @@ func (c *Config) mode() mode {
 	case len(c.Join) > 0, c.findsPeersByRecord():
 		return mode{prepareJoined, openJoined}
 	case c.isClient():
-		return mode{prepareRemote, openRemote}
+		return mode{prepareNonMember, openNonMember}
 	}
 	return mode{prepareFixed, openFixed}
 }

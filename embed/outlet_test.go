@@ -117,7 +117,7 @@ func TestClientListenerThatFailsAtOnce(t *testing.T) {
 	}
 }
 
-// remote is a connection to a member, as a program that does not embed has one.
+// nonMember is a connection to a member, as a program that does not embed has one.
 func remote(tb testing.TB, addr string, creds credentials.TransportCredentials) *grpc.ClientConn {
 	tb.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(creds))

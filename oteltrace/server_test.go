@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/oteltrace"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -27,7 +27,7 @@ func TestTraceContinuesInTheMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		provider, spans := newProvider(t)
 		node := testcluster.New(t, 1).Node(0)
-		service := lockservice.New(lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader})
+		service := lockservice.New(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader})
 		server, listener := grpc.NewServer(oteltrace.ServerOption(provider)), bufconn.Listen(1<<16)
 		service.Register(server)
 		go func() { _ = server.Serve(listener) }() // it ends with Stop

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 // same is the attempt of a call whose attempts are all alike.
@@ -38,7 +38,7 @@ func (c inside) Acquire(ctx context.Context, req *client.AcquireRequest) (*clien
 		Attempt: req.Attempt, Context: ctx, Request: opts.Request,
 	}
 	if !c.withdrawals.Start(&call) {
-		err := localclient.ErrorOf("Acquire", failure.Withdrawn, nil)
+		err := nodebackend.ErrorOf("Acquire", failure.Withdrawn, nil)
 		return &client.AcquireResult{Error: c.detailOf(nil, err)}, err
 	}
 	defer c.withdrawals.Finish(&call)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 // WithGRPC makes every member serve remote clients over in-memory gRPC connections; see
@@ -95,7 +95,7 @@ type door struct {
 
 // open has a member serve.
 func (f *front) open(address string, node *raftlock.Node, p process) {
-	f.serve(address, lockservice.New(lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader}), p)
+	f.serve(address, lockservice.New(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader}), p)
 }
 
 func (f *front) serve(address string, service *lockservice.Service, p process) *door {

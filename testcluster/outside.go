@@ -7,7 +7,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 // outside is a member's client as other machines have it: the ends of grants are
@@ -20,7 +20,7 @@ type outside struct {
 // as lets a member in process make the calls for a caller. A client over the network names its own.
 func as(by backend.Caller, cl client.Client) client.Client {
 	if o, ok := cl.(outside); ok {
-		return outside{localclient.BackendOf(o.Client).As(by), o.warp}
+		return outside{nodebackend.BackendOf(o.Client).As(by), o.warp}
 	}
 	return cl
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -40,7 +40,7 @@ func send[T any](ctx context.Context, c *Client, call retry.Call, try attempt[T]
 	f := t.Run(ctx, retry.Transport{Try: t.try})
 	switch {
 	case f != nil:
-		return t.last.result, localclient.ErrorOf(string(call.Op), f, nil)
+		return t.last.result, nodebackend.ErrorOf(string(call.Op), f, nil)
 	case t.last.err != nil:
 		return nil, nil
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/operator"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
@@ -58,7 +58,7 @@ type instanceView struct {
 func (s *asking) runCluster(cmd *cobra.Command, cfg client.Config) error {
 	// Members use their last reports again for so long. A voter that was stopped just before
 	// this command must not seem to answer.
-	clock.Clock{}.Sleep(cmd.Context(), localclient.SurveyLife)
+	clock.Clock{}.Sleep(cmd.Context(), nodebackend.SurveyLife)
 	judged, err := surveyCluster(cmd.Context(), cfg, net.DefaultResolver.LookupHost)
 	if err != nil {
 		return connect.Explain(err)

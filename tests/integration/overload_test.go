@@ -23,7 +23,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -311,7 +311,7 @@ func TestLimitsHoldRightAfterARestart(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		by := backend.Caller{Quota: command.Quota{Locks: 1}}
 		acquire := func(lock string) error {
-			_, err := localclient.BackendOf(c.Node(0).Client()).Acquire(t.Context(), by, &client.AcquireRequest{LockID: lock, ClientID: "billing::web", TTL: longTTL})
+			_, err := nodebackend.BackendOf(c.Node(0).Client()).Acquire(t.Context(), by, &client.AcquireRequest{LockID: lock, ClientID: "billing::web", TTL: longTTL})
 			return err
 		}
 		if err := acquire("a"); err != nil {

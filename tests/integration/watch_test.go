@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -154,7 +154,7 @@ func TestLooksThatWaitIgnoreHiddenLocks(t *testing.T) {
 				hold(t, cl, lock, "one")
 			}
 		})
-		res, err := localclient.BackendOf(c.Node(0).Client()).GetLocks(t.Context(), by, &client.GetLocksRequest{After: first, Wait: time.Minute})
+		res, err := nodebackend.BackendOf(c.Node(0).Client()).GetLocks(t.Context(), by, &client.GetLocksRequest{After: first, Wait: time.Minute})
 		wantList(t, listed{GetLocksResult: res, err: err}, first, "open=one")
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -26,7 +26,7 @@ type testMember struct {
 	bootstrap *startup.Bootstrap
 	loop      *loop.Loop
 	peers     *Peers
-	local     *localclient.Member
+	local     *nodebackend.Member
 	log       lastWords
 	close     func()
 }
@@ -56,7 +56,7 @@ func startMember(tb testing.TB, disk storage.Storage, dial func(context.Context,
 	m.life = lifetime.New(boot.Clock, slog.New(slog.NewTextHandler(&m.log, nil)))
 	m.loop = loop.New(loop.Config{Life: m.life, Storage: disk, Tick: tick, RequestTimeout: timeout})
 	m.peers = New(Config{Life: m.life, Loop: m.loop, Bootstrap: start, Boot: boot, Dial: dial, ElectionTimeout: 10 * tick})
-	m.local = localclient.New(localclient.Config{Life: m.life, Loop: m.loop, Limits: bounds, Tick: tick, RequestTimeout: timeout, Leader: m.peers.Leader})
+	m.local = nodebackend.New(nodebackend.Config{Life: m.life, Loop: m.loop, Limits: bounds, Tick: tick, RequestTimeout: timeout, Leader: m.peers.Leader})
 	m.life.Go("loop", func() {
 		err := m.loop.Run(replica.Config{
 			Self: id.NodeID(), Cluster: id.ClusterID, Log: log, Table: NewTable(), Roster: found.Members,

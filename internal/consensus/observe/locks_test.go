@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 func TestExpiredLockIsLoggedOnceInTheCluster(t *testing.T) {
@@ -46,7 +46,7 @@ func TestRefusedWaiterIsLogged(t *testing.T) {
 // A try for a share can meet a limit while the lock has a holder.
 func TestRefusedTryIsNoRefusedWaiter(t *testing.T) {
 	inCluster(t, func(c *cluster) {
-		ctx, locks := c.Context(), localclient.BackendOf(c.locks).As(backend.Caller{Quota: command.Quota{Locks: 1}})
+		ctx, locks := c.Context(), nodebackend.BackendOf(c.locks).As(backend.Caller{Quota: command.Quota{Locks: 1}})
 		c.must(locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", RequestID: "r", Limit: 5}))
 		_, err := locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::2", RequestID: "r", Limit: 5})
 		if !errors.Is(err, client.ErrRateLimit) {
@@ -66,7 +66,7 @@ func TestRefusedTryIsNoRefusedWaiter(t *testing.T) {
 func TestRefusedWaiterMayHaveTooManyLocks(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.take("invoices", time.Hour)
-		ctx, locks := c.Context(), localclient.BackendOf(c.locks).As(backend.Caller{Quota: command.Quota{Locks: 1}})
+		ctx, locks := c.Context(), nodebackend.BackendOf(c.locks).As(backend.Caller{Quota: command.Quota{Locks: 1}})
 		c.must(locks.Acquire(ctx, &client.AcquireRequest{LockID: "other", ClientID: "ada::1"}))
 		if _, err := locks.Acquire(ctx, &client.AcquireRequest{LockID: "invoices", ClientID: "ada::1", Wait: true}); !errors.Is(err, client.ErrRateLimit) {
 			c.Fatal(err)

@@ -12,13 +12,13 @@ import (
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/join/census"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 )
 
 // Backend is for the servers of this instance. It calls the node of the moment. Without one, it
 // forwards lock calls to the voters.
-func (in *Instance) Backend() backend.Backend { return nodeBackend{in: in, proxy: in.Proxy()} }
+func (in *Instance) Backend() backend.Backend { return seatBackend{in: in, proxy: in.Proxy()} }
 
 // Proxy forwards calls through the host's client.
 func (in *Instance) Proxy() backend.Proxy {
@@ -62,17 +62,17 @@ func (in *Instance) unavailable(op, why string) error {
 	if _, leader := in.Leader(); leader != "" {
 		f.Details = map[string]string{"leader_address": leader}
 	}
-	return localclient.ErrorOf(op, f, nil)
+	return nodebackend.ErrorOf(op, f, nil)
 }
 
-// nodeBackend calls the node of the moment.
-type nodeBackend struct {
+// seatBackend calls the node of the moment.
+type seatBackend struct {
 	in *Instance
 	// proxy takes the calls while there is no node. The tunnel has none, so no call is forwarded twice.
 	proxy backend.Backend
 }
 
-func atNode[R any](s nodeBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
+func atNode[R any](s seatBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
 	switch seat := s.in.currentSeat(); {
 	case seat.serves():
 		return call(seat.locks)
@@ -83,12 +83,12 @@ func atNode[R any](s nodeBackend, op string, call func(backend.Backend) (*R, err
 }
 
 // forwards reports whether calls go to the proxy while there is no node.
-func (s nodeBackend) forwards() bool {
+func (s seatBackend) forwards() bool {
 	k := s.in.currentState()
 	return s.proxy != nil && s.in.hasLeader(&k)
 }
 
-func (s nodeBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
+func (s seatBackend) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {
 	result, err := atNode(s, "Renew", func(b backend.Backend) (*client.RenewResult, error) { return b.Renew(ctx, req) })
 	if err == nil {
 		s.in.warnOfLongTTL(req.LockID, req.NewTTL)
@@ -107,60 +107,60 @@ func (in *Instance) warnOfLongTTL(lock string, ttl time.Duration) {
 	}
 }
 
-func (s nodeBackend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
+func (s seatBackend) Acquire(ctx context.Context, by backend.Caller, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	return atNode(s, "Acquire", func(b backend.Backend) (*client.AcquireResult, error) { return b.Acquire(ctx, by, req) })
 }
 
-func (s nodeBackend) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+func (s seatBackend) Release(ctx context.Context, by backend.Caller, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	return atNode(s, "Release", func(b backend.Backend) (*client.ReleaseResult, error) { return b.Release(ctx, by, req) })
 }
 
-func (s nodeBackend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
+func (s seatBackend) EnqueueWaiter(ctx context.Context, by backend.Caller, req *client.EnqueueWaiterRequest) (*client.EnqueueResult, error) {
 	return atNode(s, "EnqueueWaiter", func(b backend.Backend) (*client.EnqueueResult, error) { return b.EnqueueWaiter(ctx, by, req) })
 }
 
-func (s nodeBackend) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
+func (s seatBackend) CancelWait(ctx context.Context, by backend.Caller, req *client.CancelWaitRequest) (*client.CancelWaitResult, error) {
 	return atNode(s, "CancelWait", func(b backend.Backend) (*client.CancelWaitResult, error) { return b.CancelWait(ctx, by, req) })
 }
 
-func (s nodeBackend) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
+func (s seatBackend) GetLockInfo(ctx context.Context, by backend.Caller, req *client.GetLockInfoRequest) (*client.LockInfo, error) {
 	return atNode(s, "GetLockInfo", func(b backend.Backend) (*client.LockInfo, error) { return b.GetLockInfo(ctx, by, req) })
 }
 
-func (s nodeBackend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+func (s seatBackend) GetLocks(ctx context.Context, by backend.Caller, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
 	return atNode(s, "GetLocks", func(b backend.Backend) (*client.GetLocksResult, error) { return b.GetLocks(ctx, by, req) })
 }
 
-func (s nodeBackend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
+func (s seatBackend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdviceRequest) (*client.BackoffAdvice, error) {
 	return atNode(s, "GetBackoffAdvice", func(b backend.Backend) (*client.BackoffAdvice, error) { return b.GetBackoffAdvice(ctx, req) })
 }
 
-func (s nodeBackend) GetHistory(ctx context.Context) (*pb.History, error) {
+func (s seatBackend) GetHistory(ctx context.Context) (*pb.History, error) {
 	return atNode(s, "GetHistory", func(b backend.Backend) (*pb.History, error) { return b.GetHistory(ctx) })
 }
 
-func (s nodeBackend) Report(ctx context.Context, req *pb.ReportRequest) error {
+func (s seatBackend) Report(ctx context.Context, req *pb.ReportRequest) error {
 	_, err := atNode(s, "Report", func(b backend.Backend) (*pb.ReportResponse, error) { return nil, b.Report(ctx, req) })
 	return err
 }
 
 // BeginBurst returns the end for the same node, which may be replaced meanwhile.
-func (s nodeBackend) BeginBurst() (end func()) {
+func (s seatBackend) BeginBurst() (end func()) {
 	if seat := s.in.currentSeat(); seat.serves() {
 		return seat.locks.BeginBurst()
 	}
 	return func() {}
 }
 
-func (s nodeBackend) IsOverloaded() bool {
+func (s seatBackend) IsOverloaded() bool {
 	seat := s.in.currentSeat()
 	return seat.serves() && seat.locks.IsOverloaded()
 }
 
 // SetRetryPolicy applies to later seats. The first service sets it before the first seat.
-func (s nodeBackend) SetRetryPolicy(policy client.RetryPolicy) {
+func (s seatBackend) SetRetryPolicy(policy client.RetryPolicy) {
 	s.in.update(func(k *knowledge) { k.policy = policy })
 }
 
-func (s nodeBackend) DefaultTTL() time.Duration  { return s.in.cfg.Node.Limits.DefaultTTL }
-func (s nodeBackend) DefaultWait() time.Duration { return s.in.cfg.Node.Limits.DefaultWait }
+func (s seatBackend) DefaultTTL() time.Duration  { return s.in.cfg.Node.Limits.DefaultTTL }
+func (s seatBackend) DefaultWait() time.Duration { return s.in.cfg.Node.Limits.DefaultWait }

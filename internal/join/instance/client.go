@@ -25,14 +25,14 @@ func (c hostClient) ClusterProblem() string {
 
 func (c hostClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	if req != nil && c.isMember() {
-		return nodeBackend{in: c.in}.GetStatus(ctx, req)
+		return seatBackend{in: c.in}.GetStatus(ctx, req)
 	}
 	return c.Client.GetStatus(ctx, req)
 }
 
 func (c hostClient) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	if req != nil && c.isMember() {
-		return nodeBackend{in: c.in}.Health(ctx, req)
+		return seatBackend{in: c.in}.Health(ctx, req)
 	}
 	return c.Client.Health(ctx, req)
 }

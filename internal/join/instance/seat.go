@@ -11,14 +11,14 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/protocol"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 // seat is a node, from its start until its removal.
 type seat struct {
 	*nodeTransport
 	node    *raftlock.Node
-	locks   *localclient.Backend
+	locks   *nodebackend.Backend
 	resumed bool // it was on the disk at the start
 }
 
@@ -47,7 +47,7 @@ func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) 
 	if s.node, err = raftlock.Open(cfg); err != nil {
 		return err
 	}
-	s.locks = localclient.BackendOf(s.node.Client())
+	s.locks = nodebackend.BackendOf(s.node.Client())
 	s.locks.SetRetryPolicy(in.currentState().policy)
 	in.update(func(k *knowledge) { k.seat, k.Cluster = s, cmp.Or(k.Cluster, s.identity().ClusterID) })
 	return nil

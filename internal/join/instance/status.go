@@ -152,7 +152,7 @@ func (in *Instance) annotate(health *client.HealthStatus) {
 }
 
 // Health is that of the node. An instance without one is healthy while it hears a leader.
-func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
+func (s seatBackend) Health(ctx context.Context, req *client.HealthRequest) (*client.HealthStatus, error) {
 	ready, k := chans.IsClosed(s.in.ready), s.in.currentState()
 	awaited := s.in.holdsRolloutBack(&k)
 	arbiterSays := s.in.arbiterHealth(&k)
@@ -178,7 +178,7 @@ func (s nodeBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 }
 
 // GetStatus also lists the instances that are clients.
-func (s nodeBackend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+func (s seatBackend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	k := s.in.currentState()
 	if !k.seat.serves() {
 		return s.ownStatus(ctx, &k, req.IncludeMembers), nil
@@ -200,7 +200,7 @@ func (s nodeBackend) GetStatus(ctx context.Context, req *client.GetStatusRequest
 }
 
 // ownStatus is the status of an instance without a node that serves.
-func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bool) *client.ClusterStatus {
+func (s seatBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bool) *client.ClusterStatus {
 	role := map[string]string{"client": "Client", "learner": "Learner", "voter": "Follower"}[s.in.Role()]
 	status := &client.ClusterStatus{RaftStatus: &client.RaftStatus{NodeID: k.Name, Role: role, Term: k.view.Term}}
 	status.Health, _ = s.Health(ctx, &client.HealthRequest{}) // the status has the error's text
@@ -219,7 +219,7 @@ func (s nodeBackend) ownStatus(ctx context.Context, k *knowledge, withMembers bo
 func compareNames(a, b *client.MemberStatus) int { return cmp.Compare(a.Name, b.Name) }
 
 // askVoter asks about the other instances, and the counts of locks. It returns nil if none answers.
-func (s nodeBackend) askVoter(ctx context.Context) ([]*client.MemberStatus, *client.LockManagerStats) {
+func (s seatBackend) askVoter(ctx context.Context) ([]*client.MemberStatus, *client.LockManagerStats) {
 	if !s.forwards() {
 		return nil, nil
 	}

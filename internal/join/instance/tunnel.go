@@ -14,7 +14,7 @@ import (
 func (in *Instance) openTunnels() (*tunnel.Tunnels, error) {
 	t, err := tunnel.Open(tunnel.Config{
 		Service: lockservice.Config{
-			Shared: in.cfg.Shared, Backend: nodeBackend{in: in}, Cluster: in.ClusterID, Leader: in.tunnelLeader,
+			Shared: in.cfg.Shared, Backend: seatBackend{in: in}, Cluster: in.ClusterID, Leader: in.tunnelLeader,
 			Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
 		},
 		Address: in.address, Dial: in.dialTunnel, IsLeader: in.isLeader, Direct: in.callNode,

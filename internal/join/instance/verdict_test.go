@@ -9,13 +9,13 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/join/protocol"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
 // verdictOf is that of status --cluster with these endpoints.
 func (s *site) verdictOf(all ...*Instance) verdict.Verdict {
-	time.Sleep(localclient.SurveyLife)
+	time.Sleep(nodebackend.SurveyLife)
 	var witnesses []verdict.Witness
 	for _, in := range all {
 		status, err := in.Backend().GetStatus(s.tb.Context(), &client.GetStatusRequest{IncludeMembers: true})

@@ -23,7 +23,7 @@ type Config struct {
 	// Dial opens a stream whose other end calls Carry.
 	Dial     func(ctx context.Context, addr string) (raftlock.PeerStream, error)
 	IsLeader func() bool
-	// Direct is localclient.Backend.Direct of the instance's node.
+	// Direct is nodebackend.Backend.Direct of the instance's node.
 	Direct func(context.Context, *callstream.Request) (callstream.Reply, error)
 
 	// These are for the host's client.

@@ -19,8 +19,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/serve/guard"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -49,7 +49,7 @@ func inCluster(t *testing.T, test func(*api)) {
 			node := a.cluster.Node(i)
 			<-node.Ready()
 			a.handlers = append(a.handlers, &Handler{
-				Service: lockservice.New(lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Gate: gate}),
+				Service: lockservice.New(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Gate: gate}),
 				Gate:    admission.NewGate(clock.Clock{}, func() { a.shed.Add(1) }),
 				Identify: func(_ http.ResponseWriter, r *http.Request) (guard.Call, error) {
 					return guard.Call{Call: access.Call{From: cmp.Or(r.Header.Get("From"), "ada")}}, nil

@@ -21,8 +21,8 @@ import (
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -252,7 +252,7 @@ func TestOtherClientsGetTheDefaultWait(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 1, testcluster.WithLimits(tc.limits))
 			cfg := at(c, 0)
-			cfg.Backend = localclient.BackendOf(c.Node(0).Client())
+			cfg.Backend = nodebackend.BackendOf(c.Node(0).Client())
 			d := openDesk(t, cfg)
 			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
 			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), tc.deadline)
@@ -275,7 +275,7 @@ func TestOtherClientsAreToldInTimeByASkewedMember(t *testing.T) {
 			time.Sleep(20 * time.Second) // the clock moves by 0.6 s, as in 20 minutes at 500 ppm
 			c.SkewRate(0, ppm/60)        // 500 ppm, as on a real machine
 			cfg := at(c, 0)
-			cfg.Backend = localclient.BackendOf(c.Node(0).Client())
+			cfg.Backend = nodebackend.BackendOf(c.Node(0).Client())
 			d := openDesk(t, cfg)
 			must(t, d.rpc.Acquire, &pb.AcquireRequest{LockId: "a", ClientId: "holder", Ttl: durationpb.New(time.Hour)})
 			ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), otherClient{}, true), 5*time.Second)

@@ -22,8 +22,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -178,7 +178,7 @@ func TestListingsArePages(t *testing.T) {
 func FuzzService(f *testing.F) {
 	c := testcluster.New(f, 1)
 	cfg := at(c, 0)
-	cfg.Backend, cfg.Members = localclient.BackendOf(c.Node(0).Client()), &register{} // nothing that is recorded: it would grow
+	cfg.Backend, cfg.Members = nodebackend.BackendOf(c.Node(0).Client()), &register{} // nothing that is recorded: it would grow
 	d := openDesk(f, cfg)
 	for _, m := range []proto.Message{
 		&pb.AcquireRequest{LockId: "a", ClientId: "one", Ttl: durationpb.New(1 << 40), Metadata: map[string]string{"k": "v"}, Attempt: -1},

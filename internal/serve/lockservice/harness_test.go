@@ -14,8 +14,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/backend"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -91,7 +91,7 @@ func asOurs(ctx context.Context, method string, req, reply any, conn *grpc.Clien
 func at(c *testcluster.Cluster, i int) lockservice.Config {
 	node := c.Node(i)
 	return lockservice.Config{
-		Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID,
+		Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID,
 		Leader: func() (string, string) {
 			name, _ := node.Leader()
 			if name == "" {

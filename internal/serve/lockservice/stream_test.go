@@ -26,8 +26,8 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/serve/guard"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -52,7 +52,7 @@ func withPort(t *testing.T, test func(*testing.T, *port)) {
 		p := &port{t: t, cluster: testcluster.New(t, 1)}
 		node := p.cluster.Node(0)
 		<-node.Ready()
-		p.cfg = lockservice.Config{Backend: localclient.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: func() (string, string) { return "n1", "192.0.2.1:1" }}
+		p.cfg = lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: func() (string, string) { return "n1", "192.0.2.1:1" }}
 		p.serve(true)
 		defer func() { p.server.Stop() }()
 		test(t, p)

@@ -22,7 +22,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/guard"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
@@ -183,7 +183,7 @@ func guardedPage(t *testing.T, check func(access.Call) error) http.Handler {
 		return access.Rights{Identity: "ada", Look: []string{"*"}}, check(call)
 	}, nil)
 	return New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
-		return guard.NewRemote(r.Context(), gate, localclient.BackendOf(locks), guard.Call{})
+		return guard.NewRemote(r.Context(), gate, nodebackend.BackendOf(locks), guard.Call{})
 	}})
 }
 
@@ -272,7 +272,7 @@ func TestOneIdentityLeavesPlacesForOthers(t *testing.T) {
 		page := New(Config{ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			var who guard.Call
 			who.From = r.Header.Get("Who")
-			return guard.NewRemote(r.Context(), gate, localclient.BackendOf(locks), who)
+			return guard.NewRemote(r.Context(), gate, nodebackend.BackendOf(locks), who)
 		}})
 		statusOf := func(who string) int { return ask(t.Context(), page, "GET", "?format=json", "", "Who", who).Code }
 		ctx, leave := context.WithCancel(t.Context())
@@ -306,7 +306,7 @@ func limitedPage(t *testing.T) http.Handler {
 		return access.Rights{Identity: "ada", Force: []string{"*"}, Limits: access.Limits{CallsPerSecond: 1}}, nil
 	}, nil)
 	return New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
-		return guard.NewRemote(r.Context(), gate, localclient.BackendOf(locks), guard.Call{})
+		return guard.NewRemote(r.Context(), gate, nodebackend.BackendOf(locks), guard.Call{})
 	}})
 }
 
@@ -370,7 +370,7 @@ func TestReleasesAreBounded(t *testing.T) {
 		page := New(Config{AllowRelease: true, ClientOf: func(_ http.ResponseWriter, r *http.Request) (overview.Source, error) {
 			var who guard.Call
 			who.From = r.Header.Get("Who")
-			return guard.NewRemote(r.Context(), gate, localclient.BackendOf(cluster.Node(0).Client()), who)
+			return guard.NewRemote(r.Context(), gate, nodebackend.BackendOf(cluster.Node(0).Client()), who)
 		}})
 		cluster.Crash(1)
 		cluster.Crash(2)

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -60,7 +60,7 @@ func serve(t *testing.T, test func(t *testing.T, s *served), opts ...testcluster
 func (s *served) open(i int) {
 	node, name := s.Node(i), s.name
 	service := lockservice.New(lockservice.Config{
-		Backend: localclient.BackendOf(node.Client()), Cluster: func() string { return cmp.Or(name, node.ClusterID()) },
+		Backend: nodebackend.BackendOf(node.Client()), Cluster: func() string { return cmp.Or(name, node.ClusterID()) },
 		Leader: func() (string, string) {
 			name, _ := node.Leader()
 			for i := range 3 {

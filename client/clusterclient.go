@@ -18,8 +18,9 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// remote is the Client that Dial returns. It turns requests into messages, and answers into results.
-type remote struct {
+// clusterClient is the Client that Dial returns, and the one that an instance with Join has for its host. It finds
+// the leader wherever that is, also in this process. It turns requests into messages, and answers into results.
+type clusterClient struct {
 	*grpcclient.Client
 	logger         *slog.Logger
 	requestTimeout time.Duration
@@ -29,10 +30,10 @@ type remote struct {
 	reporter       *diagnostics.Reporter
 }
 
-var _ grpcclient.Steering = (*remote)(nil)
+var _ grpcclient.Steering = (*clusterClient)(nil)
 
-func newRemote(cfg Config, stream bool) (*remote, error) {
-	c := &remote{logger: cfg.Logger, requestTimeout: cfg.RequestTimeout}
+func newClusterClient(cfg Config, stream bool) (*clusterClient, error) {
+	c := &clusterClient{logger: cfg.Logger, requestTimeout: cfg.RequestTimeout}
 	network := grpcclient.Config{
 		Endpoints: cfg.Endpoints, DialTimeout: cfg.DialTimeout, RequestTimeout: cfg.RequestTimeout,
 		KeepAlive:      keepalive.ClientParameters{Time: cfg.KeepAlive.Time, Timeout: cfg.KeepAlive.Timeout, PermitWithoutStream: cfg.KeepAlive.PermitWithoutStream},
@@ -53,7 +54,7 @@ func newRemote(cfg Config, stream bool) (*remote, error) {
 }
 
 // call makes a call that has protobuf messages.
-func (c *remote) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (grpcclient.Timing, *failure.Failure) {
+func (c *clusterClient) call(ctx context.Context, op string, fault *input.Fault, request, answer proto.Message) (grpcclient.Timing, *failure.Failure) {
 	if f := c.refuse(op, fault); f != nil {
 		return grpcclient.Timing{}, f
 	}
@@ -63,7 +64,7 @@ func (c *remote) call(ctx context.Context, op string, fault *input.Fault, reques
 }
 
 // callLock makes an Acquire, a Release or a Renew.
-func (c *remote) callLock(ctx context.Context, op string, fault *input.Fault, request *grpcclient.LockRequest, answer *grpcclient.LockResult) *failure.Failure {
+func (c *clusterClient) callLock(ctx context.Context, op string, fault *input.Fault, request *grpcclient.LockRequest, answer *grpcclient.LockResult) *failure.Failure {
 	if f := c.refuse(op, fault); f != nil {
 		return f
 	}
@@ -76,7 +77,7 @@ func (c *remote) callLock(ctx context.Context, op string, fault *input.Fault, re
 }
 
 // refuse returns the failure of a request that has a fault, and counts it. It returns nil if the call goes on.
-func (c *remote) refuse(op string, fault *input.Fault) *failure.Failure {
+func (c *clusterClient) refuse(op string, fault *input.Fault) *failure.Failure {
 	if fault == nil || fault.Field != "" && c.IsClosed() { // see input.Present
 		return nil
 	}
@@ -84,28 +85,30 @@ func (c *remote) refuse(op string, fault *input.Fault) *failure.Failure {
 }
 
 // count counts a call that is not sent.
-func (c *remote) count(op string, f *failure.Failure) *failure.Failure {
+func (c *clusterClient) count(op string, f *failure.Failure) *failure.Failure {
 	c.metrics.ended(op, false, 0)
 	return f
 }
 
 // Logger implements callctx.Host.
-func (c *remote) Logger() *slog.Logger { return c.logger }
+func (c *clusterClient) Logger() *slog.Logger { return c.logger }
 
 // Reporter implements callctx.Host.
-func (c *remote) Reporter() *diagnostics.Reporter { return c.reporter }
+func (c *clusterClient) Reporter() *diagnostics.Reporter { return c.reporter }
 
 // Listeners implements callctx.Host.
-func (c *remote) Listeners() *sync.Map { return &c.listeners }
+func (c *clusterClient) Listeners() *sync.Map { return &c.listeners }
 
 // Releases implements callctx.Host.
-func (c *remote) Releases() *callctx.Releases { return &c.releases }
+func (c *clusterClient) Releases() *callctx.Releases { return &c.releases }
 
 // SetRetryPolicy governs the repeats of calls that begin after it.
-func (c *remote) SetRetryPolicy(policy RetryPolicy) { c.Policy.Store(retry.Policy(policy).Clone()) }
+func (c *clusterClient) SetRetryPolicy(policy RetryPolicy) {
+	c.Policy.Store(retry.Policy(policy).Clone())
+}
 
 // GetMetrics returns the counters of this client, nil when they are off.
-func (c *remote) GetMetrics() Metrics {
+func (c *clusterClient) GetMetrics() Metrics {
 	if c.metrics == nil {
 		return nil // not a Metrics around a nil pointer
 	}
@@ -113,7 +116,7 @@ func (c *remote) GetMetrics() Metrics {
 }
 
 // CountLostLock implements metrics.LossCounter.
-func (c *remote) CountLostLock() {
+func (c *clusterClient) CountLostLock() {
 	if c.metrics != nil {
 		c.metrics.locksLost.Add(1)
 	}

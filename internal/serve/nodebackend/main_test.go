@@ -1,4 +1,4 @@
-package localclient_test
+package nodebackend_test
 
 import (
 	"testing"
@@ -6,10 +6,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/serve/localclient"
+	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 )
 
 func TestMain(m *testing.M) {
-	localclient.NewTable = raftlock.NewStateMachine
+	nodebackend.NewTable = raftlock.NewStateMachine
 	goleak.VerifyTestMain(m)
 }

@@ -41,8 +41,8 @@ const (
 	probeLife = 200 * time.Millisecond
 )
 
-// remote is the core of an instance that InitialCluster does not name: a client of the members.
-type remote struct {
+// nonMember is the core of an instance that InitialCluster does not name: a client of the members.
+type nonMember struct {
 	name      string
 	locks     client.Client
 	proxy     probed
@@ -81,14 +81,14 @@ func (c *Config) validateClientInstance() error {
 	return nil
 }
 
-func prepareRemote(a *assembly) error {
+func prepareNonMember(a *assembly) error {
 	defer a.closeListeners() // a client does not listen
 	return a.cfg.validateClientInstance()
 }
 
-func openRemote(a *assembly) (core, error) {
+func openNonMember(a *assembly) (core, error) {
 	cfg, own := a.cfg, a.certs
-	r := &remote{name: cfg.Name, log: own.log.With("instance", cfg.Name), ready: make(chan struct{}), done: make(chan struct{})}
+	r := &nonMember{name: cfg.Name, log: own.log.With("instance", cfg.Name), ready: make(chan struct{}), done: make(chan struct{})}
 	r.transport = peerwire.NewDialer(own.peer, peerChecks[cfg.PeerCheck], r.log)
 	a.opened = append(a.opened, r.transport)
 	r.locator = locate.New(locate.Config{
@@ -139,7 +139,7 @@ func (c *Config) dialingCertificates(log *slog.Logger) (*certs.Source, error) {
 }
 
 // awaitCluster closes ready when a member says that it serves.
-func (r *remote) awaitCluster(ctx context.Context) {
+func (r *nonMember) awaitCluster(ctx context.Context) {
 	logged := time.Now()
 	for {
 		asking, cancel := context.WithTimeout(ctx, runqueue.Stretch(readyLimit))
@@ -162,7 +162,7 @@ func (r *remote) awaitCluster(ctx context.Context) {
 
 // watchMissing warns as long as this instance may be a member that runs as a client by
 // mistake. It says nothing at first: instances start one after the other.
-func (r *remote) watchMissing(ctx context.Context, pause time.Duration) {
+func (r *nonMember) watchMissing(ctx context.Context, pause time.Duration) {
 	missing := r.locator.Survey(ctx, false)
 	for (len(missing) > 0 || r.locator.Listed()) && (clock.Clock{}).Sleep(ctx, pause) {
 		if missing = r.locator.Survey(ctx, false); len(missing) > 0 {
@@ -175,7 +175,7 @@ func (r *remote) watchMissing(ctx context.Context, pause time.Duration) {
 }
 
 // warn sets what health says about this instance, and logs it if it is a new warning.
-func (r *remote) warn(missing []string) {
+func (r *nonMember) warn(missing []string) {
 	var advice string
 	switch {
 	case r.locator.Listed():
@@ -189,28 +189,30 @@ func (r *remote) warn(missing []string) {
 	}
 }
 
-func (r *remote) Client() client.Client    { return tunnel.Share(r.locks, r.name, r.log) }
-func (r *remote) Ready() <-chan struct{}   { return r.ready }
-func (r *remote) Done() <-chan struct{}    { return r.done }
-func (r *remote) Err() error               { return nil }
-func (r *remote) Name() string             { return r.name }
-func (r *remote) Backend() backend.Backend { return &r.proxy }
-func (*remote) Node() *raftlock.Node       { return nil }
-func (*remote) ClusterID() string          { return "" }
-func (*remote) Leader() (string, string)   { return anyLeader() }
-func (*remote) listens() bool              { return false }
-func (*remote) Leave()                     {}
+func (r *nonMember) Client() client.Client    { return tunnel.Share(r.locks, r.name, r.log) }
+func (r *nonMember) Ready() <-chan struct{}   { return r.ready }
+func (r *nonMember) Done() <-chan struct{}    { return r.done }
+func (r *nonMember) Err() error               { return nil }
+func (r *nonMember) Name() string             { return r.name }
+func (r *nonMember) Backend() backend.Backend { return &r.proxy }
+func (*nonMember) Node() *raftlock.Node       { return nil }
+func (*nonMember) ClusterID() string          { return "" }
+func (*nonMember) Leader() (string, string)   { return anyLeader() }
+func (*nonMember) listens() bool              { return false }
+func (*nonMember) Leave()                     {}
 
-func (*remote) Metrics(context.Context) metrics.Member { return metrics.Member{Client: true} }
+func (*nonMember) Metrics(context.Context) metrics.Member { return metrics.Member{Client: true} }
 
-func (r *remote) httpBackend() (backend.Backend, func() (string, string)) { return &r.proxy, anyLeader }
+func (r *nonMember) httpBackend() (backend.Backend, func() (string, string)) {
+	return &r.proxy, anyLeader
+}
 
-func (r *remote) notReady(ended error) error {
+func (r *nonMember) notReady(ended error) error {
 	return fmt.Errorf("no member serves: %s; %s: %w", *r.problem.Load(), *r.warning.Load(), ended)
 }
 
 // Close is called once.
-func (r *remote) Close() error {
+func (r *nonMember) Close() error {
 	defer close(r.done)
 	r.stop()
 	err := errors.Join(r.locks.Close(), r.transport.Close())

@@ -1,4 +1,4 @@
-package localclient
+package nodebackend
 
 import "github.com/raftlock/raftlock/internal/model/fsm"
 

@@ -16,7 +16,7 @@ import (
 
 // The calls of the remote client that change nothing. Every member answers them.
 
-func (c *remote) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*LockInfo, error) {
+func (c *clusterClient) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*LockInfo, error) {
 	const op = "GetLockInfo"
 	req, missing := input.Present(req)
 	request := &pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters, Version: req.Version}
@@ -31,7 +31,7 @@ func (c *remote) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*Loc
 
 // GetLocks makes one exchange for each page. RequestTimeout bounds each of them,
 // ctx the whole.
-func (c *remote) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, error) {
+func (c *clusterClient) GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, error) {
 	const op = "GetLocks"
 	clientenv.Reached(ctx, c)
 	if req == nil {
@@ -54,7 +54,7 @@ const mixedScope = -1
 
 // listing gathers one page, or all of them if the request has no limit. continues says
 // that its first page goes on from earlier calls.
-func (c *remote) listing(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure.Failure) {
+func (c *clusterClient) listing(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure.Failure) {
 	result, f := c.page(ctx, req, continues)
 	if f != nil || req.Limit != 0 {
 		return result, f
@@ -85,7 +85,7 @@ func (c *remote) listing(ctx context.Context, req *GetLocksRequest, continues bo
 
 // page makes one exchange. A later page, or a call for changes, waits out a rate limit.
 // After a failure, a new listing would begin at the first page, and meet the limit again.
-func (c *remote) page(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure.Failure) {
+func (c *clusterClient) page(ctx context.Context, req *GetLocksRequest, continues bool) (*GetLocksResult, *failure.Failure) {
 	answer := new(pb.GetLocksResponse)
 	if fault := checkListing(req); fault != nil && !c.IsClosed() {
 		return nil, failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, fault)
@@ -122,7 +122,7 @@ func pagesRepeat() *failure.Failure {
 
 // GetStatus asks the first of the configured members that it can reach: a tool
 // that was given one member hears of that one.
-func (c *remote) GetStatus(ctx context.Context, req *GetStatusRequest) (*ClusterStatus, error) {
+func (c *clusterClient) GetStatus(ctx context.Context, req *GetStatusRequest) (*ClusterStatus, error) {
 	const op = "GetStatus"
 	req, missing := input.Present(req)
 	answer := new(pb.GetStatusResponse)
@@ -135,7 +135,7 @@ func (c *remote) GetStatus(ctx context.Context, req *GetStatusRequest) (*Cluster
 
 // Health asks the first of the configured members that it can reach. When nobody answers, the
 // status says NOT_SERVING as well, and the error why.
-func (c *remote) Health(ctx context.Context, req *HealthRequest) (*HealthStatus, error) {
+func (c *clusterClient) Health(ctx context.Context, req *HealthRequest) (*HealthStatus, error) {
 	const op = "Health"
 	if req == nil {
 		return nil, publicErrors.Of(op, c.count(op, failure.NilRequest))
@@ -154,7 +154,7 @@ func (c *remote) Health(ctx context.Context, req *HealthRequest) (*HealthStatus,
 	return health, nil
 }
 
-func (c *remote) GetBackoffAdvice(ctx context.Context, req *BackoffAdviceRequest) (*BackoffAdvice, error) {
+func (c *clusterClient) GetBackoffAdvice(ctx context.Context, req *BackoffAdviceRequest) (*BackoffAdvice, error) {
 	const op = "GetBackoffAdvice"
 	req, missing := input.Present(req)
 	answer := new(pb.BackoffAdviceResponse)

@@ -19,7 +19,7 @@ import (
 
 // The calls of the remote client that change the table.
 
-func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
+func (c *clusterClient) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResult, error) {
 	answer, result := new(grpcclient.LockResult), new(AcquireResult)
 	var err error
 	if f := c.acquire(ctx, req, answer, result); f != nil {
@@ -32,7 +32,7 @@ func (c *remote) Acquire(ctx context.Context, req *AcquireRequest) (*AcquireResu
 
 // acquire withdraws a grant if the call or its client has ended meanwhile. Close waits for that,
 // but not for a release that the caller has yet to begin.
-func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcclient.LockResult, result *AcquireResult) *failure.Failure {
+func (c *clusterClient) acquire(ctx context.Context, req *AcquireRequest, answer *grpcclient.LockResult, result *AcquireResult) *failure.Failure {
 	const op = "Acquire"
 	if req == nil {
 		return c.count(op, failure.NilRequest)
@@ -89,7 +89,7 @@ func (c *remote) acquire(ctx context.Context, req *AcquireRequest, answer *grpcc
 // member that cannot read still passes that on. A hold renews by itself. If the renewal
 // fails, the call still succeeds, because its caller needs the token for a release.
 // The renewal gets the rest of the RequestTimeout, but always time for one attempt.
-func (c *remote) confirm(ctx context.Context, lock *Lock, grant *grpcclient.Grant, waited bool, t grpcclient.Timing) time.Duration {
+func (c *clusterClient) confirm(ctx context.Context, lock *Lock, grant *grpcclient.Grant, waited bool, t grpcclient.Timing) time.Duration {
 	end := c.ExpiryOf(ctx, grant, waited, t)
 	lock.ExpiresAt = end.At
 	if end.Over || callctx.OptionsOf(ctx).Request != nil || end.At.After(c.Clock().Now()) {
@@ -111,7 +111,7 @@ func (c *remote) confirm(ctx context.Context, lock *Lock, grant *grpcclient.Gran
 // maxReason is how many bytes of a reason are sent.
 const maxReason = 2048
 
-func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
+func (c *clusterClient) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
 	req, missing := input.Present(req)
 	answer, result := new(grpcclient.LockResult), new(ReleaseResult)
 	c.releases.Expect(result, nil)
@@ -126,7 +126,7 @@ func (c *remote) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResu
 	return result, err
 }
 
-func (c *remote) waitFor(call context.Context, lock string) callctx.Waiter {
+func (c *clusterClient) waitFor(call context.Context, lock string) callctx.Waiter {
 	return callctx.Waiter{Call: call, Lock: lock, Holder: func(ctx context.Context) (string, time.Time, error) {
 		info, err := c.GetLockInfo(ctx, &GetLockInfoRequest{LockID: lock})
 		if err != nil || info.WaiterCount == 0 {
@@ -136,7 +136,7 @@ func (c *remote) waitFor(call context.Context, lock string) callctx.Waiter {
 	}}
 }
 
-func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {
+func (c *clusterClient) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, error) {
 	clientenv.Reached(ctx, c)
 	req, missing := input.Present(req)
 	answer := new(grpcclient.LockResult)
@@ -151,7 +151,7 @@ func (c *remote) Renew(ctx context.Context, req *RenewRequest) (*RenewResult, er
 	return &RenewResult{Renewed: true, Lock: lock}, nil
 }
 
-func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {
+func (c *clusterClient) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (*EnqueueResult, error) {
 	req, missing := input.Present(req)
 	answer := new(pb.EnqueueWaiterResponse)
 	_, f := c.call(ctx, "EnqueueWaiter", cmp.Or(missing, checkIDs(req.LockID, req.ClientID), input.Priority(req.Priority)), &pb.EnqueueWaiterRequest{
@@ -163,7 +163,7 @@ func (c *remote) EnqueueWaiter(ctx context.Context, req *EnqueueWaiterRequest) (
 	return &EnqueueResult{Enqueued: true, Position: answer.GetPosition(), EstimatedWaitDuration: grpcclient.DurationOf(answer.GetEstimatedWaitDuration())}, nil
 }
 
-func (c *remote) CancelWait(ctx context.Context, req *CancelWaitRequest) (*CancelWaitResult, error) {
+func (c *clusterClient) CancelWait(ctx context.Context, req *CancelWaitRequest) (*CancelWaitResult, error) {
 	req, missing := input.Present(req)
 	answer := new(pb.CancelWaitResponse)
 	_, f := c.call(ctx, "CancelWait", cmp.Or(missing, checkIDs(req.LockID, req.ClientID), input.Request(req.RequestID)), &pb.CancelWaitRequest{

@@ -1,4 +1,4 @@
-package localclient
+package nodebackend
 
 import (
 	"context"

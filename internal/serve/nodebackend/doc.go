@@ -1,10 +1,11 @@
-// Package localclient is the client of a member in its own process.
+// Package nodebackend carries out lock calls at the node in this process. It is the backend of a
+// member's servers, and what raftlock.Node.Client returns.
 //
 // It turns the requests of package client into calls of the loop. It repeats a call that
 // has lost its leader, with the same identity, and withdraws one whose caller has left.
 //
-//	locks := localclient.New(cfg).NewClient()
+//	locks := nodebackend.New(cfg).NewClient()
 //
 // answers.go makes the results and errors that callers see. The sentences of those errors
 // are in client/errors.go and in package failure. docs/reference/contract.md says what each call means.
-package localclient
+package nodebackend

@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/contacts"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 )
 
@@ -149,9 +150,9 @@ func (a *arbitration) countHeardVoters(s *seat) (heard, voters int) {
 	if err != nil {
 		return 0, 0
 	}
-	own, contacts := s.identity().Incarnation, a.contacts()
+	own, others := s.identity().Incarnation, a.contacts()
 	for _, m := range roster.Members {
-		if m.Voter && (m.Node == own || slices.ContainsFunc(contacts, func(c contact) bool { return c.Node == m.Node })) {
+		if m.Voter && (m.Node == own || slices.ContainsFunc(others, func(c contacts.Contact) bool { return c.Node == m.Node })) {
 			heard++
 		}
 	}
@@ -168,9 +169,9 @@ func (a *arbitration) mayBeReplaced(k *knowledge) bool {
 	if heard, voters := a.countHeardVoters(k.seat); heard < voters {
 		return true
 	}
-	contacts := a.heardWithin(2 * a.reportTimeout()) // non-members back off while there is no leader
+	others := a.heardWithin(2 * a.reportTimeout()) // non-members back off while there is no leader
 	isMissing := func(peer census.Report) bool {
-		heard := peer.ID == k.ID || slices.ContainsFunc(contacts, func(c contact) bool { return c.ID == peer.ID })
+		heard := peer.ID == k.ID || slices.ContainsFunc(others, func(c contacts.Contact) bool { return c.ID == peer.ID })
 		return !heard && !peer.Closing
 	}
 	return a.peersOf == k.seat && slices.ContainsFunc(a.peers, isMissing)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/join/contacts"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -71,7 +72,7 @@ func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 		return false
 	}
 	// A voter that was just removed must hear of that, or it would wait for its own timeout.
-	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), func(c contact) bool { return c.Node != 0 || !c.Closing }) {
+	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), func(c contacts.Contact) bool { return c.Node != 0 || !c.Closing }) {
 		return false
 	}
 	left, err := k.seat.survey(ctx)

@@ -3,6 +3,7 @@ package instance
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/certs"
@@ -14,16 +15,8 @@ import (
 // listedAnswers returns own, and the recent answers of the addresses behind Join. It is complete
 // when each address has had its time to answer. in.mu is held.
 func (in *Instance) listedAnswers(own *census.Report) (answers []census.Answer, complete bool) {
-	answers, complete = []census.Answer{{Address: own.Address, Report: *own}}, in.mu.lookedUp
-	for _, addr := range in.mu.listed {
-		switch a := in.mu.answers[addr]; {
-		case a.pending:
-			complete = complete && (addr == in.mu.Address || time.Since(a.at) >= in.reportTimeout()/2)
-		case time.Since(a.at) < 3*in.reportTimeout():
-			answers = append(answers, a.Answer)
-		}
-	}
-	return answers, complete
+	answers, complete = in.listing.Answers(in.mu.Address, in.reportTimeout()/2, 3*in.reportTimeout())
+	return slices.Insert(answers, 0, census.Answer{Address: own.Address, Report: *own}), complete
 }
 
 // mayFollow reports whether this instance may take the view of a leader. in.mu is held.

@@ -1,13 +1,15 @@
 package instance
 
-import "slices"
+import (
+	"slices"
+	"sync"
+)
 
 // Voters is lockservice.Config.Voters. It includes the learners. A successor is a learner before its
 // predecessor is removed, so even the last view of a removed leader names it.
 func (in *Instance) Voters() (addrs []string, changed <-chan struct{}) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if k := &in.mu.knowledge; in.hasLeader(k) {
+	changed = in.announcer.next() // first, so that no change is missed
+	if k := in.currentState(); in.hasLeader(&k) {
 		for _, s := range k.view.Seats {
 			if s.ClientAddress != "" {
 				addrs = append(addrs, s.ClientAddress)
@@ -15,17 +17,32 @@ func (in *Instance) Voters() (addrs []string, changed <-chan struct{}) {
 		}
 	}
 	slices.Sort(addrs)
-	return slices.Compact(addrs), in.mu.votersChanged
+	return slices.Compact(addrs), changed
 }
 
-// announceVoters wakes the clients that watch the voters, if those have changed.
-func (in *Instance) announceVoters() {
-	addrs, _ := in.Voters()
-	if slices.Equal(addrs, in.announced) {
-		return
+// announcer wakes the clients that watch the voters. The zero value is ready.
+type announcer struct {
+	mu      sync.Mutex
+	addrs   []string
+	changed chan struct{}
+}
+
+// next returns a channel that is closed at the next change.
+func (a *announcer) next() <-chan struct{} {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.changed == nil {
+		a.changed = make(chan struct{})
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	close(in.mu.votersChanged)
-	in.announced, in.mu.votersChanged = addrs, make(chan struct{})
+	return a.changed
+}
+
+func (a *announcer) announce(addrs []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !slices.Equal(addrs, a.addrs) && a.changed != nil {
+		close(a.changed)
+		a.changed = nil
+	}
+	a.addrs = addrs
 }

@@ -8,13 +8,14 @@
 // An instance owns a transport and a disk. While it has a seat, it lends both to a raftlock.Node.
 // Each seat begins on an erased disk, under a new raft id.
 //
-// Every instance reports to the leader, which answers with its view (polls.go, contacts.go).
-// Package protocol has the messages. The leader
-// changes the roster as package autopilot says (pilot.go). An instance that finds its name there
-// starts a node (seat.go). Such a node never forms a cluster: only bootstrap.go does, and a live
-// recovery (coordinator.go, survivor.go). Package operator is the side of the commands that ask for those.
+// Every instance reports to the leader, which answers with its view. polls.go decides whom to ask, ask.go
+// asks, protocol.go answers, and hear.go takes both in. The leader changes the roster as package autopilot
+// says (pilot.go). An instance that finds its name there starts a node (seat.go), and leave.go gives the seat up.
 //
-// With an arbiter, instances take those two decisions themselves (arbiter.go, takeover.go).
+// Such a node never forms a cluster. With an arbiter, only a takeover does: arbiter.go leads to it.
+// Without one, an operator asks for a bootstrap (bootstrap.go) or a live recovery (coordinator.go, survivor.go).
+//
+// One goroutine, run, alone changes the disk and the role. The others share what they learn in knowledge.
 //
 // The host's calls go through package tunnel.
 //

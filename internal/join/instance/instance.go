@@ -10,12 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/errtext"
@@ -24,81 +20,12 @@ import (
 	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/contacts"
+	"github.com/raftlock/raftlock/internal/join/links"
 	"github.com/raftlock/raftlock/internal/join/liverecovery"
-	"github.com/raftlock/raftlock/internal/join/mandate"
-	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/join/tunnel"
-	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/metrics"
 )
-
-// Config is what an instance is made from. embed.Config explains the settings, and their defaults.
-type Config struct {
-	// Node is the configuration of each seat, without members, storage and transport.
-	Node raftlock.Config
-	// Host begins the instance's name, if Node has none. It must be ASCII.
-	Host          string
-	Address, Zone string
-	Voters        int
-	Ephemeral     bool
-	// InitPause is 0 without AutoInit.
-	Grace, LeaveTimeout, InitPause time.Duration
-	Audit                          *slog.Logger
-
-	// Arbiter may be nil. The instance closes it, if it is an io.Closer. Sign authenticates its record.
-	Arbiter      arbiter.Store
-	ArbiterGrace time.Duration
-	Sign         mandate.Signer
-	// Secret is nil if the record is to hold none.
-	Secret StoredSecret
-
-	// DialOptions and Stream are for the host's client.
-	DialOptions []grpc.DialOption
-	Stream      client.StreamMode
-	// Shared connects the tunnel's service with the other services of the member. It may be nil.
-	Shared *lockservice.Shared
-
-	// Admits reports whether an instance may have that address. Nil allows any.
-	Admits func(addr string) bool
-
-	// The instance owns Disk and Transport from the call of Open on.
-	Disk      Disk
-	Transport raftlock.Transport
-	// Resolve returns the addresses behind Join. With an error, some are missing.
-	// It may be called concurrently. It is nil without Join: then only the arbiter's record leads to the others.
-	Resolve func(context.Context) ([]string, error)
-	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
-	// behind Join, and to the instances that were heard. It may be called concurrently.
-	Relocate func(ctx context.Context, listed, heard []string) (peer, client string, sure bool)
-
-	resignAfter time.Duration // how long an ephemeral voter waits for a successor
-}
-
-// StoredSecret connects the instance's secret with the one beside the arbiter's record. Its methods may be called concurrently.
-type StoredSecret interface {
-	// Adopt offers the stored secret to an instance that has no cluster yet.
-	Adopt(stored string)
-	// ToStore returns the secret for the next write, or "". stored is the one that the record has had.
-	ToStore(stored string) string
-}
-
-func (c *Config) hasJoin() bool { return c.Resolve != nil }
-
-func (c *Config) setDefaults() {
-	c.Voters = cmp.Or(c.Voters, autopilot.MinVoters)
-	c.resignAfter = c.LeaveTimeout / 2
-	if c.LeaveTimeout == 0 {
-		c.resignAfter = defaultResignAfter
-	}
-	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
-	c.ArbiterGrace = cmp.Or(c.ArbiterGrace, time.Minute)
-	snapshots := c.Node.Snapshots // zero follows the table
-	c.Node = c.Node.WithDefaults()
-	c.Node.Snapshots = snapshots
-	c.Audit = cmp.Or(c.Audit, c.Node.Logger)
-	c.Node.Logger = logname.With(c.Node.Logger, c.Node.Name)
-}
 
 // Instance is a client, a learner or a voter. All methods may be called concurrently.
 type Instance struct {
@@ -114,7 +41,13 @@ type Instance struct {
 	hadSeat   bool          // at its start
 	unique    chan struct{} // closed when no original of its directory has answered
 
-	tunnels     *tunnel.Tunnels
+	// These parts have their own state and locks.
+	links     *links.Pool
+	book      contacts.Book
+	listing   contacts.Listing
+	announcer announcer
+	tunnels   *tunnel.Tunnels
+
 	wake        chan struct{}
 	tasks       chan func() error // see inTurn
 	ready, done chan struct{}
@@ -140,61 +73,12 @@ type Instance struct {
 	formerLog   formerLog
 	surveyed    time.Time
 	logged      logged
-	announced   []string // see announceVoters
 
 	mu struct {
 		sync.Mutex
 		knowledge
-		heard   map[uint64]contact      // by the instance's ID
-		links   map[string]*link        // by address
-		answers map[string]listedAnswer // for each of listed
 		changes map[metrics.Change]uint64
-
-		votersChanged chan struct{}
 	}
-}
-
-// knowledge can be copied: what it points to is replaced, and not changed.
-type knowledge struct {
-	state
-	seat          *seat              // nil in a client
-	inbound       *nodeTransport     // of the seat, from before its node runs
-	policy        client.RetryPolicy // for the client of each seat
-	closing       bool
-	resignsAt     time.Time // see resigns
-	view          protocol.View
-	viewAt        time.Time
-	viewDue       time.Time // from then on, it looks for another leader
-	newUntil      time.Time // see holdsRolloutBack
-	uniqueSince   time.Time // when unique was closed
-	clientAddress string
-	located       bool                  // Relocate was sure
-	lookedUp      bool                  // the first look-up is over
-	listed        []string              // by the last look-up
-	conflict      string                // the text of census.TwoClusters
-	obstacle      string                // to a founding
-	unreached     error                 // why addresses behind Join do not answer
-	handshake     *certs.HandshakeError // if that is one of the reasons
-	arbiter       arbiterState
-}
-
-func (in *Instance) currentState() knowledge {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.mu.knowledge
-}
-
-// currentSeat spares each lock call a copy of the whole state.
-func (in *Instance) currentSeat() *seat {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.mu.seat
-}
-
-func (in *Instance) update(change func(*knowledge)) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	change(&in.mu.knowledge)
 }
 
 // noteAllowance adopts the allowance of its node or its leader. A new instance is idle, but its peers may not be.
@@ -230,9 +114,7 @@ func Open(cfg Config) (*Instance, error) {
 		polls: map[string]*poll{}, started: time.Now(), processID: startup.RandomID(), unique: make(chan struct{}),
 		arbiterWanted: make(chan struct{}, 1),
 	}
-	in.mu.heard, in.mu.changes = map[uint64]contact{}, map[metrics.Change]uint64{}
-	in.mu.links, in.mu.answers = map[string]*link{}, map[string]listedAnswer{}
-	in.mu.votersChanged = make(chan struct{})
+	in.links, in.mu.changes = in.newLinks(), map[metrics.Change]uint64{}
 	if err := in.open(); err != nil {
 		in.life.End(err)
 		return nil, errors.Join(err, in.release())
@@ -335,7 +217,8 @@ func (in *Instance) turn() error {
 	}
 	in.choosePolls(&k)
 	in.tunnels.Follow(k.Address, k.tunnelEnds())
-	in.announceVoters()
+	voters, _ := in.Voters()
+	in.announcer.announce(voters)
 	follow := in.followRoster
 	if k.Recovery.Stopped {
 		follow = in.awaitRecovery

@@ -2,104 +2,13 @@ package instance
 
 import (
 	"context"
-	"errors"
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
-	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
-	"github.com/raftlock/raftlock/internal/join/census"
 	"github.com/raftlock/raftlock/internal/join/protocol"
 )
-
-// resolve returns the addresses behind Join. They may show that this instance has a better address.
-func (in *Instance) resolve(ctx context.Context) ([]string, error) {
-	if !in.cfg.hasJoin() {
-		return nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, startup.GreetLimit)
-	defer cancel()
-	listed, err := in.cfg.Resolve(ctx)
-	if in.cfg.Relocate == nil {
-		return listed, err
-	}
-	var heard []string
-	for _, c := range in.contacts() {
-		heard = append(heard, c.Address)
-	}
-	peer, client, sure := in.cfg.Relocate(ctx, listed, heard)
-	if peer != in.address() {
-		in.log.Info("detected the advertised address", "peer_address", peer)
-	}
-	in.update(func(k *knowledge) { k.Address, k.clientAddress, k.located = peer, client, sure })
-	return listed, err
-}
-
-// lookUp follows the addresses behind Join while there is no leader. The leader follows them, too:
-// they may lead to a second cluster, or to a recovered one.
-func (in *Instance) lookUp() {
-	for ended := error(nil); ended == nil; {
-		k, pause := in.currentState(), 2*in.interval
-		switch {
-		case !in.hasLeader(&k):
-			in.refreshListed()
-		case k.view.LeaderName == k.Name:
-			strangers := in.refreshListed()
-			for _, c := range append(in.contacts(), contact{Report: *in.report(&k)}) {
-				strangers = slices.DeleteFunc(strangers, func(addr string) bool { return addr == c.Address })
-			}
-			in.survey(in.life.Ctx, strangers, askAll)
-			pause = in.reportTimeout() / 2
-		case k.conflict != "", in.cfg.Relocate != nil && !k.located: // a later answer of DNS may settle that
-			in.refreshListed()
-		}
-		ended = in.life.Pause(in.life.Ctx, pause)
-	}
-}
-
-// askAll is for a survey that needs every answer.
-func askAll(census.Report) bool { return false }
-
-// refreshListed looks Join up, and returns its addresses. A failure keeps the earlier ones.
-func (in *Instance) refreshListed() []string {
-	addrs, err := in.resolve(in.life.Ctx)
-	in.noteLookUp(err)
-	addrs = slices.Sorted(slices.Values(addrs))
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if k := &in.mu.knowledge; (err == nil || len(addrs) > 0) && !slices.Equal(addrs, k.listed) {
-		k.listed = addrs
-		maps.DeleteFunc(in.mu.answers, func(addr string, _ listedAnswer) bool { return !slices.Contains(addrs, addr) })
-		for _, addr := range addrs {
-			if _, known := in.mu.answers[addr]; !known {
-				in.mu.answers[addr] = listedAnswer{pending: true, at: time.Now()}
-			}
-		}
-		in.noteNews()
-	}
-	in.mu.lookedUp = true
-	return slices.Clone(in.mu.listed)
-}
-
-// listedAnswer is what an address behind Join has said last.
-type listedAnswer struct {
-	census.Answer
-	pending bool // it is listed since at, and its first question is still open
-	at      time.Time
-}
-
-func (in *Instance) noteAnswer(a census.Answer) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if old, listed := in.mu.answers[a.Address]; listed {
-		if in.mu.answers[a.Address] = (listedAnswer{Answer: a, at: time.Now()}); (old.Err == nil) != (a.Err == nil) {
-			in.noteNews()
-		}
-	}
-}
 
 // poll is a goroutine that reports to one address.
 type poll struct {
@@ -127,30 +36,26 @@ func (in *Instance) takeView(v *protocol.View) {
 // wantedPolls names the leader. Once its view is overdue, it names others, too. An address is
 // urgent if it may soon lead.
 func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
-	led, late := in.hasLeader(k), !time.Now().Before(k.viewDue)
+	hasLeader, late := in.hasLeader(k), !time.Now().Before(k.viewDue)
 	urgent = map[string]bool{}
-	in.mu.Lock()
-	for addr, a := range in.mu.answers { // a second cluster may answer only after this instance has joined the first
-		if _, foreign := errors.AsType[*census.ForeignError](a.Err); !led || a.pending || foreign {
-			urgent[addr] = false
-		}
+	for _, addr := range in.listing.ToAsk(hasLeader) {
+		urgent[addr] = false
 	}
-	in.mu.Unlock()
 	for _, s := range in.unheardVoters(k) {
 		urgent[s.Address] = false
 	}
-	if !led { // DNS may not list it yet
+	if !hasLeader { // DNS may not list it yet
 		urgent[k.liveWriter()] = false
 	}
-	urgent[k.view.Leader] = led
+	urgent[k.view.Leader] = hasLeader
 	if late {
 		for _, s := range k.view.Seats {
-			urgent[s.Address] = led
+			urgent[s.Address] = hasLeader
 		}
 	}
 	for _, c := range in.contacts() {
-		if late || c.roster > k.view.Index {
-			urgent[c.leader] = true
+		if late || c.Roster > k.view.Index {
+			urgent[c.Leader] = true
 		}
 		if late && c.Node != 0 {
 			urgent[c.Address] = true
@@ -185,7 +90,7 @@ func (in *Instance) choosePolls(k *knowledge) {
 			chans.Signal(p.wake)
 		}
 	}
-	in.closeIdleLinks()
+	in.links.CloseIdle(2*in.reportTimeout() - in.interval) // the other side is about to close those
 }
 
 // poll reports to an address until ctx ends. Its longest pause keeps the stream open.

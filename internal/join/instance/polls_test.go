@@ -127,7 +127,5 @@ func TestNonMemberAsksTheOtherVotersSoonAfterTheLeaderEnds(t *testing.T) {
 }
 
 func (in *Instance) countLinks() int {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return len(in.mu.links)
+	return in.links.Len()
 }

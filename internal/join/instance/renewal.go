@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/contacts"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -117,7 +118,7 @@ func (a *arbitration) review(s *seat, next *mandate.Record) (permit replica.Mand
 	a.ledger.Revise(next, &state, time.Now())
 
 	enrolment, learnerNotReported := a.enrolment(v.Roster, s, next.ID)
-	allAreCurrent := !slices.ContainsFunc(a.contacts(), func(c contact) bool { return c.RecordFormat < mandate.RecordFormat })
+	allAreCurrent := !slices.ContainsFunc(a.contacts(), func(c contacts.Contact) bool { return c.RecordFormat < mandate.RecordFormat })
 	mayPack := allAreCurrent && (enrolment.NotReported == 0 || next.Work.Packed != nil)
 	next.Work = workcopy.Of(v.Term, v.Index, state.Survey.Records, mayPack)
 	a.noteLongLeases(next, &state, allAreCurrent)
@@ -131,14 +132,14 @@ func (a *arbitration) review(s *seat, next *mandate.Record) (permit replica.Mand
 }
 
 func (a *arbitration) enrolment(roster *membership.Roster, own *seat, record uint64) (e mandate.Enrolment, learnerNotReported bool) {
-	contacts := a.contacts()
+	others := a.contacts()
 	for _, m := range roster.Members {
-		switch i := slices.IndexFunc(contacts, func(c contact) bool { return c.Node == m.Node }); {
+		switch i := slices.IndexFunc(others, func(c contacts.Contact) bool { return c.Node == m.Node }); {
 		case m.Node == 0 || m.Node == own.identity().Incarnation:
 		case i < 0:
 			e.NotReported++
 			learnerNotReported = learnerNotReported || !m.Voter
-		case contacts[i].Arbiter != record:
+		case others[i].Arbiter != record:
 			e.WithoutArbiter++
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/contacts"
 )
 
 // A deployment stops the next instance as soon as a new one passes its probe. So the first probe
@@ -39,7 +40,7 @@ func (in *Instance) unheardVoters(k *knowledge) []autopilot.Seat {
 	}
 	heard := in.contacts()
 	return slices.DeleteFunc(slices.Clone(k.view.Seats), func(s autopilot.Seat) bool {
-		return !s.Voter || s.Name == k.Name || slices.ContainsFunc(heard, func(c contact) bool { return c.Name == s.Name })
+		return !s.Voter || s.Name == k.Name || slices.ContainsFunc(heard, func(c contacts.Contact) bool { return c.Name == s.Name })
 	})
 }
 

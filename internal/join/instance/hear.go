@@ -4,23 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/contacts"
 	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
-
-// contact is the last message of another instance.
-type contact struct {
-	census.Report
-	leader string
-	roster uint64
-	at     time.Time
-}
 
 // hear takes a question or an answer in, unless it refuses the sender. dialled is true for an answer.
 func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message, dialled bool) error {
@@ -51,10 +42,9 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message, dialled boo
 	if from.ID == k.ID || mayBeACopy || uninvited {
 		return nil
 	}
-	if in.mu.heard[from.ID].Report != *from {
+	if in.book.Note(contacts.Contact{Report: *from, Leader: m.Leader, Roster: m.Roster, At: time.Now()}) {
 		in.noteNews()
 	}
-	in.mu.heard[from.ID] = contact{*from, m.Leader, m.Roster, time.Now()}
 	if m.View != nil {
 		in.hearView(from, m.View)
 	}
@@ -90,14 +80,10 @@ func (in *Instance) checkSender(s raftlock.PeerStream, m *protocol.Message) erro
 }
 
 // contacts returns the instances that were heard lately, the latest first.
-func (in *Instance) contacts() []contact { return in.heardWithin(in.reportTimeout()) }
+func (in *Instance) contacts() []contacts.Contact { return in.heardWithin(in.reportTimeout()) }
 
-func (in *Instance) heardWithin(d time.Duration) []contact {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	maps.DeleteFunc(in.mu.heard, func(_ uint64, c contact) bool { return time.Since(c.at) >= 4*in.reportTimeout() }) // until then, the same report is no news
-	all := slices.SortedFunc(maps.Values(in.mu.heard), func(a, b contact) int { return cmp.Or(b.at.Compare(a.at), cmp.Compare(a.Name, b.Name)) })
-	return slices.DeleteFunc(all, func(c contact) bool { return time.Since(c.at) >= d })
+func (in *Instance) heardWithin(d time.Duration) []contacts.Contact {
+	return in.book.Within(d, 4*in.reportTimeout()) // until then, the same report is no news
 }
 
 // addressOf is where a member is now, or "". A member may restart at another address.

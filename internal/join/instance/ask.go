@@ -5,99 +5,34 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/links"
 	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
-// link is the stream for questions to one address. It stays open between them.
-type link struct {
-	busy  chan struct{} // has a token during a question, which owns the fields below users
-	users int           // belongs to Instance.mu
-
-	stream *protocol.Conversation // nil after a failure
-	err    error                  // of the last question
-	usedAt time.Time
-}
-
-func (in *Instance) useLink(addr string) (_ *link, done func()) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	l := in.mu.links[addr]
-	if l == nil {
-		l = &link{busy: make(chan struct{}, 1)}
-		in.mu.links[addr] = l
-	}
-	l.users++
-	return l, func() {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		l.users--
-	}
-}
-
-// closeIdleLinks closes the streams that the other side is about to close.
-func (in *Instance) closeIdleLinks() {
-	var idle []*link
-	in.mu.Lock()
-	for addr, l := range in.mu.links {
-		if l.users == 0 && time.Since(l.usedAt) > 2*in.reportTimeout()-in.interval {
-			idle = append(idle, l)
-			delete(in.mu.links, addr)
-		}
-	}
-	in.mu.Unlock()
-	for _, l := range idle {
-		l.close()
-	}
-}
-
-func (l *link) close() {
-	if l.stream != nil {
-		_ = l.stream.Close() // nothing is under way
-		l.stream = nil
-	}
+func (in *Instance) newLinks() *links.Pool {
+	return links.New(links.Config{
+		Dial: func(ctx context.Context, addr string) (*protocol.Conversation, *protocol.Message, error) {
+			return in.dial(ctx, addr, in.message())
+		},
+		Talk: func(ctx context.Context, c *protocol.Conversation) (*protocol.Message, error) {
+			return in.talk(ctx, c, in.message())
+		},
+	})
 }
 
 // ask exchanges reports with an address.
 func (in *Instance) ask(ctx context.Context, addr string) census.Answer {
-	answer := census.Answer{Address: addr}
-	m, err := in.askOverLink(ctx, addr)
-	if answer.Err = err; err == nil {
+	m, err := in.links.Ask(ctx, addr)
+	answer := census.Answer{Address: addr, Err: err}
+	if err == nil {
 		answer.Report = *m.From
 	}
-	if ctx.Err() == nil {
-		in.noteAnswer(answer)
+	if ctx.Err() == nil && in.listing.Note(answer) {
+		in.noteNews()
 	}
 	return answer
-}
-
-func (in *Instance) askOverLink(ctx context.Context, addr string) (answer *protocol.Message, err error) {
-	l, done := in.useLink(addr)
-	defer done()
-	begun := time.Now()
-	select {
-	case l.busy <- struct{}{}:
-		defer func() { <-l.busy }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	if l.err != nil && l.usedAt.After(begun) { // two questions must not wait for a silent address in turn
-		return nil, l.err
-	}
-	if l.stream != nil {
-		if answer, err = in.talk(ctx, l.stream, in.message()); err != nil {
-			l.close() // the other instance may have restarted
-		}
-	}
-	if l.stream == nil && !errors.Is(err, context.DeadlineExceeded) {
-		l.stream, answer, err = in.dial(ctx, addr, in.message())
-	}
-	if l.usedAt, l.err = time.Now(), err; ctx.Err() != nil {
-		l.err = nil // it says nothing about the address
-	}
-	return answer, err
 }
 
 // dial opens a stream with a first question. After a success, the caller closes the stream.

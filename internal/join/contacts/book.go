@@ -1,0 +1,49 @@
+// Package contacts remembers what other instances have said lately. A Book has all that were heard,
+// and a Listing the addresses behind Join. Their zero values are ready, and their methods may be called concurrently.
+package contacts
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/join/census"
+)
+
+// Contact is the last message of another instance.
+type Contact struct {
+	census.Report
+	// Leader is the address of its leader, and Roster the index in that one's view.
+	Leader string
+	Roster uint64
+	At     time.Time
+}
+
+// Book has the last message of each instance.
+type Book struct {
+	mu   sync.Mutex
+	byID map[uint64]Contact
+}
+
+// Note reports whether the instance is new, or says something else than last time.
+func (b *Book) Note(c Contact) (news bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.byID == nil {
+		b.byID = map[uint64]Contact{}
+	}
+	news = b.byID[c.ID].Report != c.Report
+	b.byID[c.ID] = c
+	return news
+}
+
+// Within returns the instances that were heard within d, the latest first. It forgets those that are silent for forgetAfter.
+func (b *Book) Within(d, forgetAfter time.Duration) []Contact {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	maps.DeleteFunc(b.byID, func(_ uint64, c Contact) bool { return time.Since(c.At) >= forgetAfter })
+	all := slices.SortedFunc(maps.Values(b.byID), func(a, b Contact) int { return cmp.Or(b.At.Compare(a.At), cmp.Compare(a.Name, b.Name)) })
+	return slices.DeleteFunc(all, func(c Contact) bool { return time.Since(c.At) >= d })
+}

@@ -1,0 +1,85 @@
+package instance
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/logname"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+)
+
+// Config is what an instance is made from. embed.Config explains the settings, and their defaults.
+type Config struct {
+	// Node is the configuration of each seat, without members, storage and transport.
+	Node raftlock.Config
+	// Host begins the instance's name, if Node has none. It must be ASCII.
+	Host          string
+	Address, Zone string
+	Voters        int
+	Ephemeral     bool
+	// InitPause is 0 without AutoInit.
+	Grace, LeaveTimeout, InitPause time.Duration
+	Audit                          *slog.Logger
+
+	// Arbiter may be nil. The instance closes it, if it is an io.Closer. Sign authenticates its record.
+	Arbiter      arbiter.Store
+	ArbiterGrace time.Duration
+	Sign         mandate.Signer
+	// Secret is nil if the record is to hold none.
+	Secret StoredSecret
+
+	// DialOptions and Stream are for the host's client.
+	DialOptions []grpc.DialOption
+	Stream      client.StreamMode
+	// Shared connects the tunnel's service with the other services of the member. It may be nil.
+	Shared *lockservice.Shared
+
+	// Admits reports whether an instance may have that address. Nil allows any.
+	Admits func(addr string) bool
+
+	// The instance owns Disk and Transport from the call of Open on.
+	Disk      Disk
+	Transport raftlock.Transport
+	// Resolve returns the addresses behind Join. With an error, some are missing.
+	// It may be called concurrently. It is nil without Join: then only the arbiter's record leads to the others.
+	Resolve func(context.Context) ([]string, error)
+	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
+	// behind Join, and to the instances that were heard. It may be called concurrently.
+	Relocate func(ctx context.Context, listed, heard []string) (peer, client string, sure bool)
+
+	resignAfter time.Duration // how long an ephemeral voter waits for a successor
+}
+
+// StoredSecret connects the instance's secret with the one beside the arbiter's record. Its methods may be called concurrently.
+type StoredSecret interface {
+	// Adopt offers the stored secret to an instance that has no cluster yet.
+	Adopt(stored string)
+	// ToStore returns the secret for the next write, or "". stored is the one that the record has had.
+	ToStore(stored string) string
+}
+
+func (c *Config) hasJoin() bool { return c.Resolve != nil }
+
+func (c *Config) setDefaults() {
+	c.Voters = cmp.Or(c.Voters, autopilot.MinVoters)
+	c.resignAfter = c.LeaveTimeout / 2
+	if c.LeaveTimeout == 0 {
+		c.resignAfter = defaultResignAfter
+	}
+	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
+	c.ArbiterGrace = cmp.Or(c.ArbiterGrace, time.Minute)
+	snapshots := c.Node.Snapshots // zero follows the table
+	c.Node = c.Node.WithDefaults()
+	c.Node.Snapshots = snapshots
+	c.Audit = cmp.Or(c.Audit, c.Node.Logger)
+	c.Node.Logger = logname.With(c.Node.Logger, c.Node.Name)
+}

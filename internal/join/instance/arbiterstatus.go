@@ -36,9 +36,9 @@ type arbiterState struct {
 	failure      error // of the last visit
 	failingSince time.Time
 	obstacle     error // to a takeover
-	// unreached is why the record's writer does not answer, and unreachedIn the record at the first such failure.
-	unreached   error
-	unreachedIn *mandate.Record
+	// unreached is why the record's writer does not answer, since unreachedSince.
+	unreached      error
+	unreachedSince time.Time
 
 	// A leader notes the locks that wait after a takeover, and the TTL for which all would wait if too many had long ones.
 	reserved map[string]time.Duration
@@ -120,9 +120,11 @@ func (a *arbitration) logChanges() {
 	}
 }
 
-// cannotReachCluster reports whether the record has been renewed since its writer has stopped answering. So that one is not dead.
+// cannotReachCluster reports whether the record is still renewed, although no writer has answered for
+// longer. In a rollout, a single writer may have exited just after its renewal.
 func (a *arbitration) cannotReachCluster(k *knowledge) bool {
-	return k.arbiter.unreached != nil && !a.last.hasLeader && k.arbiter.lastRead.IsAfter(k.arbiter.unreachedIn) && a.watch.Unchanged < 2*a.renewalInterval()
+	failsForLong := k.arbiter.unreached != nil && time.Since(k.arbiter.unreachedSince) >= 3*a.renewalInterval()
+	return failsForLong && !a.last.hasLeader && a.watch.Unchanged < 2*a.renewalInterval()
 }
 
 // noteLongLeases keeps a leader's findings for its status. An older build's renewal drops the names, which is no overflow.

@@ -3,6 +3,7 @@ package instance
 import (
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/join/census"
 	"github.com/raftlock/raftlock/internal/join/mandate"
@@ -63,7 +64,7 @@ func (in *Instance) noteWriter(a census.Answer) {
 	}
 	in.update(func(k *knowledge) {
 		if k.arbiter.unreached == nil {
-			k.arbiter.unreachedIn = k.arbiter.known
+			k.arbiter.unreachedSince = time.Now()
 		}
 		k.arbiter.unreached = unreached
 	})

@@ -154,7 +154,8 @@ func (s *State) mustShrink(voters []voter) bool {
 	has := func(fault Reason) bool {
 		return slices.ContainsFunc(voters, func(v voter) bool { return v.fault == fault })
 	}
-	return len(voters) > 1 && has(Resigned) && !has(NoReport) && census.OldestProtocol(s.Instances) >= census.Protocol
+	allAreCurrent := !has(NoReport) && census.OldestProtocol(s.Instances) >= census.Protocol
+	return len(voters) > 1 && has(Resigned) && allAreCurrent
 }
 
 // Holder returns the instance that has a seat, or may take a vacant one; nil if none has reported.

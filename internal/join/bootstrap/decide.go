@@ -56,7 +56,8 @@ func Decide(self uint64, expect int, answers []census.Answer) Verdict {
 	v := Verdict{Promise: fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, ids))), Founder: byID[ids[0]]}
 	var pauses []time.Duration
 	for _, id := range ids {
-		if pauses = append(pauses, byID[id].AutoPause); byID[id].Promise != v.Promise {
+		pauses = append(pauses, byID[id].AutoPause)
+		if byID[id].Promise != v.Promise {
 			v.Obstacle = fmt.Errorf("%s does not see the same instances yet", byID[id].Name)
 		}
 	}

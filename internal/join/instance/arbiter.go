@@ -233,38 +233,56 @@ func (a *arbitration) visitOnce() error {
 	if isForeign {
 		return a.replaceForeign(foreign, version, at, err)
 	}
+	m := a.member(&k)
+	if next, ours := mandate.Renewable(read, m, a.freshRecord(k.Cluster)); ours {
+		return a.visitOwn(&k, at, read, version, &next)
+	}
+	return a.visitOther(&k, at, read, version, &m)
+}
 
-	if at.renews && !at.hasLeader && a.mayBeReplaced(&k) {
+// visitOwn is for a record of this instance's generation. next is what it may write.
+func (a *arbitration) visitOwn(k *knowledge, at position, read *mandate.Record, version string, next *mandate.Record) error {
+	if at.renews && !at.hasLeader && a.mayBeReplaced(k) {
 		at.renews = false // unless the missing instance returns, the cluster heals by a takeover
 	}
-	m := a.member(&k)
-	next, ours := mandate.Renewable(read, m, a.freshRecord(k.Cluster))
-	superseded := !ours && k.seat != nil && read != nil && k.Generation != 0 && read.Generation > k.Generation
 	mayGoOnAlone := at.alone && read != nil && read.Pair != mandate.Pair{}
 	restoresDeleted := k.seat != nil && read == nil && k.arbiter.known != nil
+	if (at.renews || restoresDeleted) && !mayGoOnAlone {
+		return a.renew(k.seat, version, next, at)
+	}
 	// An instance that turns the arbiter on must show that it can write, or its rollout must not go on.
 	firstContact, turningOff := !k.arbiter.proved, read != nil && !read.Off
+	mustWriteOff := next.Off && (firstContact || turningOff)
+	if at.hasLeader && mustWriteOff {
+		return a.swap(a.life.Ctx, version, next)
+	}
+	return a.followOrTakeOver(at, read, version)
+}
+
+// visitOther is for a record that this instance may not renew: it is missing, or of another generation.
+func (a *arbitration) visitOther(k *knowledge, at position, read *mandate.Record, version string, m *mandate.Member) error {
+	isMember := k.seat != nil
+	superseded := read != nil && k.Generation != 0 && read.Generation > k.Generation
 	// A newcomer would take a missing or closed record at once, while this cluster's leases may still run.
 	invitesNewcomer := read == nil || read.Closed.Node != 0 && m.Known.IsAfter(read)
-	guardsItsLeases := !ours && invitesNewcomer && k.seat != nil && !at.hasLeader && m.Known != nil && !m.Known.Off
-	cannotTurnOff := !ours && m.LeaderLacksArbiter && read != nil && k.seat == nil
+	knowsBetter := !at.hasLeader && m.Known != nil && !m.Known.Off
 	switch {
-	case superseded:
+	case isMember && superseded:
 		a.setMandate(k.seat, clock.Mark{}, replica.Mandate{})
-	case ours && !mayGoOnAlone && (at.renews || restoresDeleted):
-		return a.renew(k.seat, version, &next, at)
-	case ours && at.hasLeader && next.Off && (firstContact || turningOff):
-		return a.swap(a.life.Ctx, version, &next)
-	case guardsItsLeases:
+	case isMember && invitesNewcomer && knowsBetter:
 		return a.write(a.life.Ctx, version, new(mandate.Vacancy(read, m.Known)))
-	case cannotTurnOff:
+	case !isMember && m.LeaderLacksArbiter && read != nil:
 		return errors.New("the leader has no arbiter, but the record is of a later generation: if no other instances of this cluster run, delete the record")
 	}
+	return a.followOrTakeOver(at, read, version)
+}
+
+func (a *arbitration) followOrTakeOver(at position, read *mandate.Record, version string) error {
 	if at.hasLeader {
 		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || read != nil })
 		return nil
 	}
-	_, err = a.tryTakeover(read, version, at)
+	_, err := a.tryTakeover(read, version, at)
 	return err
 }
 

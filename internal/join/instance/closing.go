@@ -20,7 +20,9 @@ const closeLimit = 3 * time.Second
 // markClosed lets the next instance start at once, if this one was the only voter. Its node has ended.
 func (in *Instance) markClosed() error {
 	k := in.currentState()
-	if k.Generation == 0 || k.seat == nil || !k.closing || in.Err() != nil {
+	isMember := k.seat != nil && k.Generation != 0
+	stoppedGracefully := k.closing && in.Err() == nil
+	if !isMember || !stoppedGracefully {
 		return nil
 	}
 	if !chans.IsClosed(k.seat.node.Done()) {
@@ -30,7 +32,9 @@ func (in *Instance) markClosed() error {
 	if err != nil {
 		return err
 	}
-	if own := s.Header.Members.ByNode(k.seat.identity().Incarnation); own == nil || !own.Voter || s.Header.Members.Voters() != 1 {
+	own := s.Header.Members.ByNode(k.seat.identity().Incarnation)
+	isOnlyVoter := own != nil && own.Voter && s.Header.Members.Voters() == 1
+	if !isOnlyVoter {
 		return nil
 	}
 	left := surveyOf(s)
@@ -46,8 +50,8 @@ func (in *Instance) markClosed() error {
 		if failed != nil {
 			return failed
 		}
-		next, own := mandate.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
-		if !own {
+		next, ours := mandate.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
+		if !ours {
 			return nil
 		}
 		next.Closed, next.Pair = closed, mandate.Pair{}
@@ -66,7 +70,8 @@ func (in *Instance) markClosed() error {
 func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 	k := in.currentState()
 	r := k.arbiter.known
-	recordKeepsAll := r != nil && !r.Off && r.Work.LeftOut == 0 && k.arbiter.failure == nil
+	arbiterWorks := r != nil && !r.Off && k.arbiter.failure == nil
+	recordKeepsAll := arbiterWorks && r.Work.LeftOut == 0
 	hasWaited := k.resigns() || !in.cfg.hasJoin() // with Join, DNS may be about to list a successor
 	if k.seat == nil || !recordKeepsAll || !hasWaited {
 		return false

@@ -42,7 +42,8 @@ func (in *Instance) judgeAnswers() {
 				k.handshake = failure
 			}
 		}
-		if err, k.conflict = census.TwoClusters(answers), ""; err != nil {
+		err, k.conflict = census.TwoClusters(answers), ""
+		if err != nil {
 			k.conflict = err.Error()
 		}
 	})

@@ -28,7 +28,8 @@ func (in *Instance) serveRecover(req protocol.RecoverRequest) *protocol.Message 
 		}
 	}
 	answer := in.message()
-	if answer.Plan = (&protocol.RecoveryPlan{Cluster: plan.Cluster}); refused != nil {
+	answer.Plan = &protocol.RecoveryPlan{Cluster: plan.Cluster}
+	if refused != nil {
 		answer.Plan.Refusal = refused.Error()
 	}
 	for _, s := range plan.Survivors {
@@ -121,11 +122,13 @@ func (in *Instance) stepAt(s *liverecovery.Survivor, step protocol.RecoveryStep)
 	question := in.message()
 	question.Step = &step
 	stream, answer, err := in.dial(in.life.Ctx, s.Address, question)
-	if s.Err = err; err != nil {
+	s.Err = err
+	if err != nil {
 		return
 	}
 	_ = stream.Close() // it has answered
-	if s.Report = *answer.From; answer.Remains != nil {
+	s.Report = *answer.From
+	if answer.Remains != nil {
 		s.Remains = *answer.Remains
 	} else if step.Kind != protocol.StepAsk {
 		s.Err = protocol.ErrOlderBuild

@@ -75,5 +75,8 @@ func (in *Instance) noteWriter(a census.Answer) {
 func BelongsTo(stored, record []byte) bool {
 	var s state
 	r := mandate.Peek(record)
-	return r != nil && json.Unmarshal(stored, &s) == nil && s.Arbiter == r.ID && s.Generation == r.Generation
+	if r == nil || json.Unmarshal(stored, &s) != nil {
+		return false
+	}
+	return s.Arbiter == r.ID && s.Generation == r.Generation
 }

@@ -143,7 +143,8 @@ func (in *Instance) open() error {
 	if in.tunnels, err = in.openTunnels(); err != nil {
 		return err
 	}
-	if in.hadSeat = seated; seated {
+	in.hadSeat = seated
+	if seated {
 		lastAddress := in.stored.Address
 		in.update(func(k *knowledge) { k.KnowsCluster = true })
 		in.life.Go("look for an original", func() { in.lookForOriginal(lastAddress) })
@@ -228,11 +229,17 @@ func (in *Instance) turn() error {
 	}
 	in.noteReady(&k)
 	in.logChanges()
-	if since := time.Since(in.surveyed); k.KnowsCluster || in.cfg.Arbiter != nil || since < 2*in.interval || !in.news.Swap(false) && since < 4*in.reportTimeout() {
+	if k.KnowsCluster || in.cfg.Arbiter != nil || !in.isBootstrapRoundDue() {
 		return nil
 	}
 	_, err := in.tryFounding(nil)
 	return err
+}
+
+// isBootstrapRoundDue is true soon after news, and now and then without any. It uses the news up.
+func (in *Instance) isBootstrapRoundDue() bool {
+	since := time.Since(in.surveyed)
+	return since >= 2*in.interval && (in.news.Swap(false) || since >= 4*in.reportTimeout())
 }
 
 // hurry makes the next turn begin now.

@@ -20,7 +20,8 @@ func (in *Instance) Leave() {
 	in.leaving.Do(func() {
 		in.leftAt = time.Now()
 		in.update(func(k *knowledge) {
-			if k.closing = true; in.cfg.Ephemeral {
+			k.closing = true
+			if in.cfg.Ephemeral {
 				k.resignsAt = in.leftAt.Add(in.cfg.resignAfter)
 			}
 		})
@@ -49,7 +50,7 @@ func (k *knowledge) resigns() bool { return !k.resignsAt.IsZero() && !time.Now()
 
 func (in *Instance) logKeptSeat() {
 	switch k := in.currentState(); {
-	case k.seat == nil && !(in.cfg.Ephemeral && k.Recovery.Stopped) || in.life.Ctx.Err() != nil:
+	case !in.hasNeededLog(&k), in.life.Ctx.Err() != nil:
 	case in.cfg.Arbiter != nil && k.view.Voters() == 1:
 		in.log.Info("shutting down as the last voter; the next start waits until its locks have expired")
 	case in.cfg.Arbiter != nil:
@@ -77,12 +78,18 @@ func (in *Instance) whySeatIsKept(k *knowledge) string {
 	return "the leader has not removed it in time"
 }
 
-// hasSeat includes a seat that is offered: its node may be starting. During a recovery, an
-// ephemeral disk may have the only log.
+// hasNeededLog reports whether the cluster may need this instance's log. During a recovery, an
+// ephemeral disk may have the only one.
+func (in *Instance) hasNeededLog(k *knowledge) bool {
+	return k.seat != nil || in.cfg.Ephemeral && k.Recovery.Stopped
+}
+
+// hasSeat includes a seat that is offered: its node may be starting.
 func (in *Instance) hasSeat() bool {
 	k := in.currentState()
 	place, listed := k.view.Seat(k.Name)
-	return k.seat != nil || in.cfg.Ephemeral && k.Recovery.Stopped || listed && !place.Voter && in.hasLeader(&k)
+	isOffered := listed && !place.Voter && in.hasLeader(&k)
+	return in.hasNeededLog(&k) || isOffered
 }
 
 // hasSuccessor asks all instances before it says no: a new leader has not heard of them yet.

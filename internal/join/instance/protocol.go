@@ -24,16 +24,23 @@ func holdsBack(v *protocol.View, r *census.Report) bool {
 	if v.Voters() < autopilot.MinVoters { // that is enough only if all instances vote
 		usesArbiter := v.Arbiter.Generation != 0 && !v.Arbiter.Off
 		awaitsPair := v.Voters() == 2 && usesArbiter && !v.Arbiter.Paired
-		return !votes || awaitsPair || v.Next.Reason != autopilot.NoSuccessor || v.Protocol < census.Protocol
+		allVote := votes && v.Next.Reason == autopilot.NoSuccessor
+		needsThreeVoters := v.Protocol < census.Protocol // an older build does
+		return !allVote || awaitsPair || needsThreeVoters
 	}
 	return listed && !votes
+}
+
+func (in *Instance) cannotTakeSeat(k *knowledge) bool {
+	seesTwoClusters := k.Cluster == 0 && k.conflict != "" // and has joined neither
+	return k.Recovery.Stopped || seesTwoClusters || in.awaitsArbiter(k) != ""
 }
 
 func (in *Instance) report(k *knowledge) *census.Report {
 	r := &census.Report{
 		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns(),
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: census.Protocol,
-		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: k.Recovery.Stopped || k.Cluster == 0 && k.conflict != "" || in.awaitsArbiter(k) != "",
+		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: in.cannotTakeSeat(k),
 		Arbiter: k.Arbiter, ArbiterFails: k.arbiter.unreadable, Generation: in.ownGeneration(k),
 	}
 	if in.cfg.Arbiter != nil {
@@ -147,8 +154,11 @@ func (in *Instance) answer(question *protocol.Message) *protocol.Message {
 		return in.serveStep(*question.Step)
 	}
 	k, answer := in.currentState(), in.message()
-	if k.seat != nil && k.seat.node.IsLeader() && in.hasLeader(&k) && k.view.LeaderName == k.Name {
-		if answer.View = &k.view; question.From == nil || question.From.Node == 0 {
+	isLeader := k.seat != nil && k.seat.node.IsLeader()
+	hasOwnView := in.hasLeader(&k) && k.view.LeaderName == k.Name // a quorum has confirmed it lately
+	if isLeader && hasOwnView {
+		answer.View = &k.view
+		if askerIsMember := question.From != nil && question.From.Node != 0; !askerIsMember {
 			answer.View.Instances = nil
 		}
 	}

@@ -53,7 +53,8 @@ func (in *Instance) noteReady(k *knowledge) {
 	}
 	returned := k.seat.serves() && k.seat.resumed
 	listens := time.Since(in.started) < in.interval && len(in.unheardVoters(k)) > 0
-	if returned || in.hasLeader(k) && !holdsBack(&k.view, in.report(k)) && !listens {
+	clusterIsReady := in.hasLeader(k) && !holdsBack(&k.view, in.report(k))
+	if returned || clusterIsReady && !listens {
 		in.update(func(k *knowledge) { k.newUntil = time.Now().Add(2 * in.cfg.Grace) })
 		close(in.ready)
 	}

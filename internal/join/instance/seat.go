@@ -69,13 +69,15 @@ func (in *Instance) resumeSeat() error {
 func (in *Instance) followRoster(k *knowledge) error {
 	place, listed := k.view.Seat(in.Name())
 	if k.seat == nil {
-		if listed && place.Node == 0 && place.Address == in.address() && in.hasLeader(k) && !k.closing {
+		isOffered := listed && place.Node == 0 && place.Address == in.address()
+		if isOffered && in.hasLeader(k) && !k.closing {
 			return in.takeSeat(&k.view)
 		}
 		return in.eraseFormerLog(k)
 	}
 	id, ended := k.seat.identity(), k.seat.node.Err()
-	own := listed && (place.Node == id.Incarnation || place.Node == 0 && !id.Started)
+	awaitsAdmission := place.Node == 0 && !id.Started
+	own := listed && (place.Node == id.Incarnation || awaitsAdmission)
 	switch {
 	case errors.Is(ended, raftlock.ErrRemoved), errors.Is(ended, raftlock.ErrDiskLost) && !id.Started:
 	case ended != nil:
@@ -106,7 +108,8 @@ type formerLog struct {
 // eraseFormerLog does so when a leader that stays has confirmed the removal.
 func (in *Instance) eraseFormerLog(k *knowledge) error {
 	seated := slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Voter && s.Node == in.formerLog.node })
-	if !in.formerLog.kept || !in.hasLeader(k) || k.view.LeaderCloses || seated {
+	leaderStays := in.hasLeader(k) && !k.view.LeaderCloses
+	if !in.formerLog.kept || !leaderStays || seated {
 		return nil
 	}
 	return in.erase()

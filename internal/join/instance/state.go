@@ -94,7 +94,8 @@ func (in *Instance) load() (seated bool, err error) {
 // Only the goroutine of run calls it, and Open before that.
 func (in *Instance) store(change func(*state)) error {
 	next := in.currentState().state
-	if change(&next); next != in.stored {
+	change(&next)
+	if next != in.stored {
 		text, err := json.Marshal(next)
 		if err == nil {
 			err = in.cfg.Disk.Save(text, next.NeedsMandate)

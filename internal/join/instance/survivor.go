@@ -65,7 +65,10 @@ func (in *Instance) knowsLeader(k *knowledge) bool {
 }
 
 func (in *Instance) checkStep(step *protocol.RecoveryStep) error {
-	switch k := in.currentState(); {
+	k := in.currentState()
+	isChosen := k.Recovery.Choice.Instance == k.ID
+	namesItsCluster := step.Cluster != 0 && step.Cluster == cmp.Or(k.Cluster, step.Cluster)
+	switch {
 	case step.Kind == protocol.StepAsk:
 		return nil
 	case in.knowsLeader(&k):
@@ -76,7 +79,7 @@ func (in *Instance) checkStep(step *protocol.RecoveryStep) error {
 		return errors.New("it has just started")
 	case step.Kind == protocol.StepPromise, step.Kind == protocol.StepChoose && k.Recovery.Stopped:
 		return nil
-	case step.Kind == protocol.StepInstall && k.Recovery.Choice.Instance == k.ID && step.Cluster != 0 && step.Cluster == cmp.Or(k.Cluster, step.Cluster):
+	case step.Kind == protocol.StepInstall && isChosen && namesItsCluster:
 		return protocol.InitRequest{Pause: step.Pause, TokenAbove: step.TokenAbove}.Validate()
 	}
 	return fmt.Errorf("unexpected step %.20q", step.Kind)
@@ -196,7 +199,9 @@ func (in *Instance) install(step *protocol.RecoveryStep) error {
 		options.TokenAbove, options.Records = max(r.NextFloor(options.Now), step.TokenAbove), in.workBeyond(r, &in.stoppedLog)
 		began := mandate.Takeover{Reason: mandate.Manual, Instance: in.Name(), At: options.Now.UTC(), Pause: step.Pause, FromLog: in.stoppedLog.Index != 0}
 		// TokenAbove covers the survivors' rosters. The operator has not vouched for a later generation, unless they know none.
-		if r.Generation <= step.TokenAbove || in.stored.Roster == 0 && in.stoppedLog.Index == 0 {
+		isOfTheSurvivors := r.Generation <= step.TokenAbove
+		knowsNoGeneration := in.stored.Roster == 0 && in.stoppedLog.Index == 0
+		if isOfTheSurvivors || knowsNoGeneration {
 			generation = options.TokenAbove
 			in.update(func(k *knowledge) { k.arbiter.manual, k.arbiter.recovered = began, r.Generation })
 		}
@@ -244,7 +249,8 @@ func (in *Instance) awaitRecovery(k *knowledge) error {
 		return nil
 	}
 	seated := slices.ContainsFunc(k.view.Seats, func(s autopilot.Seat) bool { return s.Node == in.stoppedNode })
-	keeps := in.stoppedNode != 0 && (seated || k.view.Index < in.stoppedLog.Roster)
+	viewIsOlder := k.view.Index < in.stoppedLog.Roster // so it cannot know of this seat
+	keeps := in.stoppedNode != 0 && (seated || viewIsOlder)
 	if err := in.endRecovery(func(s *state) { s.Discard = !keeps }); err != nil {
 		return err
 	}

@@ -226,7 +226,8 @@ func (k *knowledge) mayPack() bool {
 
 // unsavedWork is for an instance that takes over, although this one has the better log.
 func (in *Instance) unsavedWork(k *knowledge, log *liverecovery.Log) *workcopy.Copy {
-	if !k.arbiter.unreadable || k.seat == nil || log.Index == 0 || in.knowsLeader(k) {
+	hasLog := k.seat != nil && log.Index != 0
+	if !hasLog || !k.arbiter.unreadable || in.knowsLeader(k) {
 		return nil
 	}
 	left, err := k.seat.survey(in.life.Ctx)

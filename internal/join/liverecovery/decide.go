@@ -85,10 +85,13 @@ func Decide(asked []Survivor, gone []string, empty bool) (Plan, error) {
 	var answers []census.Answer
 	var voters []autopilot.Seat
 	for _, s := range asked {
-		if answers = append(answers, s.Answer); s.Err != nil || p.has(func(r *census.Report) bool { return r.ID == s.Report.ID }) {
+		answers = append(answers, s.Answer)
+		answeredBefore := p.has(func(r *census.Report) bool { return r.ID == s.Report.ID }) // at another address
+		if s.Err != nil || answeredBefore {
 			continue
 		}
-		if p.Survivors = append(p.Survivors, s); s.Log.Roster > p.Roster {
+		p.Survivors = append(p.Survivors, s)
+		if s.Log.Roster > p.Roster {
 			p.Roster, voters = s.Log.Roster, slices.DeleteFunc(slices.Clone(s.Log.Seats), func(seat autopilot.Seat) bool { return !seat.Voter })
 		}
 	}
@@ -170,7 +173,8 @@ func (p *Plan) checkChoices(gone []string) error {
 func (p *Plan) findCluster() error {
 	var heard []census.Answer
 	for _, s := range p.Survivors {
-		if p.Cluster = s.Report.Cluster; p.Cluster != 0 {
+		if s.Report.Cluster != 0 {
+			p.Cluster = s.Report.Cluster
 			return nil
 		}
 		if id := s.Report.HeardOf; id != 0 {

@@ -75,7 +75,8 @@ func (p Pair) Describes(node uint64, seats []autopilot.Seat) bool {
 		}
 	}
 	hasStranger := p.IsComplete() && slices.ContainsFunc(voters, func(v uint64) bool { return !p.Has(v) })
-	return p.Has(node) && slices.Contains(voters, node) && len(voters) <= 2 && !hasStranger
+	isOneOfTwo := slices.Contains(voters, node) && len(voters) <= 2
+	return p.Has(node) && isOneOfTwo && !hasStranger
 }
 
 // Takeover tells operators how a generation began.
@@ -112,7 +113,10 @@ func (r *Record) IsAfter(o *Record) bool {
 // another environment's database also follow each other, but with many writes between them.
 func (r *Record) Renews(o *Record) bool {
 	const fewWrites = 4
-	return o != nil && r.Generation == o.Generation && r.Sequence > o.Sequence && r.Sequence <= o.Sequence+fewWrites
+	if o == nil || r.Generation != o.Generation {
+		return false
+	}
+	return r.Sequence > o.Sequence && r.Sequence <= o.Sequence+fewWrites
 }
 
 // newest merges a record with what an instance remembers of it. One of them may be nil. It drops

@@ -58,7 +58,8 @@ func Renewable(read *Record, m Member, fresh Record) (next Record, ok bool) {
 // followsLeaderWithoutArbiter reports whether the record is on, although the cluster's leader needs no mandate.
 // That happens when an operator has recovered the cluster on an instance without the arbiter.
 func (m *Member) followsLeaderWithoutArbiter(read *Record) bool {
-	return read != nil && !read.Off && m.LeaderLacksArbiter && !m.wasReplacedBy(read)
+	isOn := read != nil && !read.Off
+	return isOn && m.LeaderLacksArbiter && !m.wasReplacedBy(read)
 }
 
 // wasReplacedBy reports whether the record's generation began after the member's roster was made.

@@ -35,3 +35,11 @@ func TestDatedLogsAreReadAndWritten(t *testing.T) {
 		t.Errorf("it reads %+v and %+v", s, m.Remains.Log)
 	}
 }
+
+func TestGenerationsAreReadAndWritten(t *testing.T) {
+	var m Message
+	released.RoundTrip(t, "testdata/generations.json", &m)
+	if m.From.RecordFormat != 2 || m.From.Generation != m.View.Arbiter.Generation || m.View.Arbiter.Names != 77 || !m.OtherGeneration {
+		t.Errorf("it reads %+v and %+v", m.From, m.View.Arbiter)
+	}
+}

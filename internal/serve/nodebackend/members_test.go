@@ -2,9 +2,11 @@ package nodebackend
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
@@ -35,5 +37,13 @@ func TestLearnerOfAnOlderBuild(t *testing.T) {
 				t.Errorf("%+v: the roles are %s and %s", c, got[0].Role, got[1].Role)
 			}
 		})
+	}
+}
+
+func TestConditionsKeepTheirKeys(t *testing.T) {
+	const sent = `{"conditions":{"two_clusters":"a","pending_change":"b","arbiter_failure":"c","mandate_left_ns":1000000000,"paired":true}}`
+	var r report
+	if err := json.Unmarshal([]byte(sent), &r); err != nil || r.Conditions == nil || *r.Conditions != (conditions{"a", "b", "c", time.Second, true}) {
+		t.Errorf("%+v, %v", r.Conditions, err)
 	}
 }

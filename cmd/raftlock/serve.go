@@ -17,7 +17,7 @@ for restarts. To try a single instance, pass --standalone and --name.
 
 With --join and --secret-file, any number of instances choose their voters automatically,
 and serve peers and clients on one port. At the first start, they wait until you bootstrap
-the cluster with raftlock init. In Kubernetes, add --ephemeral and --arbiter instead: the
+the cluster with raftlock init. In Kubernetes, add --arbiter instead: the
 cluster then bootstraps by itself, and also recovers from a lost quorum.
 
 For fixed members, pass the same --initial-cluster to every member instead of --join.

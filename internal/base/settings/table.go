@@ -76,7 +76,7 @@ func Member() []Setting {
 		{Name: "ephemeral", Field: "Ephemeral", Usage: "with --join: the data directory is not persistent, so a voter leaves the cluster at shutdown"},
 		{Name: "auto-init", Field: "AutoInit", Usage: "bootstrap a cluster without raftlock init; safe only if --join lists every running instance"},
 		{Name: "init-pause", Field: "InitPause", Usage: "with --auto-init: recovery pause, during which a new cluster grants no locks; use the longest TTL of your programs"},
-		{Name: "arbiter", Field: "Arbiter", Usage: "with --ephemeral: the Lease that lets the cluster bootstrap and recover by itself, as `kubernetes:NAME` (docs/guides/deployment.md)"},
+		{Name: "arbiter", Field: "Arbiter", Usage: "the Lease that lets the cluster bootstrap and recover by itself, as `kubernetes:NAME`; it implies --ephemeral (docs/guides/arbiter.md)"},
 		{Name: "arbiter-grace", Field: "ArbiterGrace", Usage: "with --arbiter: how long locks keep working without the arbiter, and how long a cluster without a quorum waits to recover; default: 1m"},
 
 		{Name: "listen-peer", Field: "ListenPeer", Usage: "`address` to listen on for the other members; default: this member's in --initial-cluster"},
@@ -102,7 +102,7 @@ func Member() []Setting {
 		{Name: "allow-page-release", Field: "PageRelease", Usage: "let the status page release locks by force"},
 
 		{Name: "memory", Field: "Memory", Usage: "memory budget, such as 256MiB; sets GOMEMLIMIT and the defaults of the limits"},
-		{Name: "default-ttl", Field: "Limits.DefaultTTL", Usage: "TTL for calls that do not set one; default: 30s"},
+		{Name: "default-ttl", Field: "Limits.DefaultTTL", Usage: "TTL for calls that do not set one, unlike client.Do, which always does; default: 30s"},
 		{Name: "min-ttl", Field: "Limits.MinTTL", Usage: "minimum TTL; default: 100ms"},
 		{Name: "max-ttl", Field: "Limits.MaxTTL", Usage: "maximum TTL; default: 744h"},
 		{Name: "default-wait", Field: "Limits.DefaultWait", Usage: "wait timeout for calls that do not set one; default: 1m"},

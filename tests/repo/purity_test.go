@@ -15,6 +15,7 @@ import (
 var pureImports = []string{
 	"cmp", "errors", "fmt", "io", "math/bits", "slices", "strings", "unicode/utf8",
 	"github.com/google/btree", "google.golang.org/protobuf/encoding/protowire", module + "/pb",
+	module + "/internal/base/errtext",
 	module + "/internal/model/codec", module + "/internal/model/command", module + "/internal/model/fsm", module + "/internal/model/snapshot",
 }
 
@@ -40,7 +41,7 @@ func TestPurity(t *testing.T) {
 			checkPureMethods(t, s, pure, file)
 		}
 	}
-	for _, dir := range []string{"internal/model/codec", "internal/model/command", "internal/model/membership", "internal/model/snapshot"} {
+	for _, dir := range []string{"internal/base/errtext", "internal/model/codec", "internal/model/command", "internal/model/membership", "internal/model/snapshot"} {
 		s := parse(t, dir, isProduct)
 		for _, file := range s.files {
 			checkPureImports(t, s, file, pureFormats...)

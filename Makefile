@@ -91,8 +91,13 @@ stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its my
 	$(GO) -C $(SQLROW) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
 
 .PHONY: arbiter-table
-arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 4 minutes)
-	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 15m -run '^TestHealing$$' . -servers -arbiter.table
+arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 6 minutes; ARGS=flags)
+	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
+
+.PHONY: one-call-table
+one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 8 minutes)
+	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \
+		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## turn the arbiter on with a rollout from the last release without one, and off again (Linux, PostgreSQL, 3 minutes)

@@ -123,3 +123,14 @@ func (f *fleet) keep(pods ...*pod) {
 		}
 	}
 }
+
+// checkEachRunOnce checks that a job has run for each second, and for none twice.
+func (f *fleet) checkEachRunOnce(job string) {
+	f.t.Helper()
+	runs := f.events.all("ran", job)
+	for i, run := range runs[1:] {
+		if run.number != runs[i].number+1 {
+			f.t.Errorf("the job has repeated or skipped a due time:\n%v\n%v", runs[i], run)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package sqlrow_test
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -23,16 +24,25 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-// fleetConfig is what all deployments of a test have in common.
+// The defaults of the library.
+const defaultGrace, defaultTTL = time.Minute, 30 * time.Second
+
+// fleetConfig is how a deployment begins. A change applies to the instances that start afterwards.
 type fleetConfig struct {
-	program    string // of the instances that start from now on
-	postgres   string // the path of the server's socket
-	grace, ttl time.Duration
-	timed      bool // a limit that is missed fails the test
+	program        string
+	driver         string
+	socket, dbName string // of the database server
+	grace, ttl     time.Duration
+	timed          bool // a limit that is missed fails the test
+
+	withoutJoin bool // also without a name and a directory; a deployment that begins so has no secret either
+	sharedPool  bool // arbiter.SQL in place of arbiter.OpenSQL
+	drain       time.Duration
+	host        *host // that all instances share, with -arbiter.hosts
 }
 
-// fleet is a Deployment of internal/service with empty directories, and one remote client that
-// lives as long as the test. Each instance has a loopback address of its own, with a proxy in front.
+// fleet is a Deployment of internal/service with empty directories, and one remote client that lives as
+// long as the test. Each instance has a loopback address with a proxy in front, or a host of its own.
 type fleet struct {
 	fleetConfig
 	t                            *testing.T
@@ -48,13 +58,15 @@ type fleet struct {
 }
 
 type pod struct {
-	name, ip  string
-	cmd       *exec.Cmd
-	input     io.WriteCloser
-	log       testlog.Buffer
-	gone      chan struct{}
-	err       error // how it has ended
-	stopProxy []func()
+	name, ip string
+	host     *host // nil on loopback
+	cmd      *exec.Cmd
+	input    io.WriteCloser
+	log      testlog.Buffer
+	gone     chan struct{}
+	err      error // how it has ended
+	endedAt  time.Time
+	cleanUp  []func()
 
 	cutOff   atomic.Bool  // it reaches only the other pods that are cut off
 	database atomic.Int32 // a flow
@@ -62,19 +74,28 @@ type pod struct {
 
 // newFleetConfig builds the service, and starts PostgreSQL.
 func newFleetConfig(t *testing.T) fleetConfig {
-	_, dir, _ := strings.Cut(startPostgreSQL(t), "host=")
-	program := filepath.Join(t.TempDir(), "service")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "./internal/service").CombinedOutput(); err != nil {
+	if *ownHosts {
+		needRouter(t)
+	}
+	cfg := fleetConfig{driver: "pgx", socket: socketOfPostgreSQL(startPostgreSQL(t)), dbName: "postgres", grace: 30 * time.Second, ttl: defaultTTL, timed: true}
+	cfg.program = filepath.Join(t.TempDir(), "service")
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", cfg.program, "./internal/service").CombinedOutput(); err != nil {
 		t.Fatalf("build the service: %v\n%s", err, out)
 	}
-	return fleetConfig{program: program, postgres: filepath.Join(dir, ".s.PGSQL.5432"), grace: 30 * time.Second, ttl: 30 * time.Second, timed: true}
+	return cfg
 }
 
 func newFleet(t *testing.T, cfg fleetConfig) *fleet {
 	f := &fleet{fleetConfig: cfg, t: t, dir: testsize.MemoryDir(t), record: rand.Text(), secret: secret.New(), nextSecret: secret.New()}
-	f.secrets = f.secret
-	_, f.advertisedPort, _ = net.SplitHostPort(testport.Reserve(t))
-	_, f.listenedPort, _ = net.SplitHostPort(testport.Reserve(t))
+	if !cfg.withoutJoin {
+		f.secrets = f.secret
+	}
+	f.advertisedPort = "7101"
+	if !*ownHosts {
+		_, f.advertisedPort, _ = net.SplitHostPort(testport.Reserve(t))
+		_, f.listenedPort, _ = net.SplitHostPort(testport.Reserve(t))
+	}
+	f.useServer(cfg.socket)
 	file, err := os.Create(filepath.Join(f.dir, "events"))
 	must(t, err)
 	f.events = &eventFile{t: t, reader: bufio.NewReader(file)}
@@ -82,9 +103,16 @@ func newFleet(t *testing.T, cfg fleetConfig) *fleet {
 		defer file.Close()
 		f.finish()
 	})
-	f.remote = &pod{name: "remote"}
-	f.launch(f.remote, "LISTEN=", "SECRET="+f.secret+","+f.nextSecret)
 	return f
+}
+
+// startRemote starts the remote client. If the instances have generated the secret, it waits for that.
+func (f *fleet) startRemote() {
+	if f.secrets == "" {
+		f.secret = f.storedSecret()
+	}
+	f.remote = &pod{name: "remote"}
+	f.launch(f.remote, "ENDPOINTS=peers.test.:"+f.advertisedPort, "SECRET="+f.secret+","+f.nextSecret)
 }
 
 // finish ends all processes, and checks what they have seen.
@@ -106,8 +134,12 @@ func (f *fleet) finish() {
 }
 
 func (f *fleet) launch(p *pod, env ...string) {
-	p.cmd, p.gone = exec.Command(f.program), make(chan struct{})
-	p.cmd.Env = append(append(os.Environ(), "NAME="+p.name, "JOIN=peers.test.:"+f.advertisedPort, fmt.Sprint("TTL=", f.ttl)), env...)
+	line := []string{f.program}
+	if p.host != nil {
+		line = append(p.host.enter(), f.program)
+	}
+	p.cmd, p.gone = exec.Command(line[0], line[1:]...), make(chan struct{})
+	p.cmd.Env = append(append(os.Environ(), "NAME="+p.name, fmt.Sprint("TTL=", f.ttl)), env...)
 	p.cmd.Dir, p.cmd.Stderr, p.cmd.SysProcAttr = f.dir, &p.log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var err error
 	p.input, err = p.cmd.StdinPipe()
@@ -117,6 +149,7 @@ func (f *fleet) launch(p *pod, env ...string) {
 	go func() {
 		defer close(p.gone)
 		p.err = p.cmd.Wait()
+		p.endedAt = time.Now()
 	}()
 }
 
@@ -130,21 +163,60 @@ func (f *fleet) start(n int) (pods []*pod) {
 
 // startOn starts an instance with the name and the directory of an earlier one, or else with new ones.
 func (f *fleet) startOn(name string) *pod {
-	p := &pod{name: name, ip: fmt.Sprint("127.72.0.", len(f.started))}
-	if name == "" {
-		p.name = fmt.Sprint("web-", len(f.started))
-	}
-	advertised, listened := p.ip+":"+f.advertisedPort, p.ip+":"+f.listenedPort
-	peers, database := listenAt(f.t, advertised), listenAt(f.t, "127.0.0.1:0")
-	p.stopProxy = []func(){
-		startProxy(peers, "tcp", listened, func(conn net.Conn) func() flow { return f.peerFlow(conn, p) }),
-		startProxy(database, "unix", f.postgres, func(net.Conn) func() flow { return func() flow { return flow(p.database.Load()) } }),
-	}
-	f.launch(p, "DATA="+p.name, "LISTEN="+listened, "ADVERTISE="+advertised, "SECRET="+f.secrets, "ARBITER="+f.record,
-		fmt.Sprint("GRACE=", f.grace), fmt.Sprintf("DATABASE=postgres://postgres@%s/postgres?sslmode=disable", database.Addr()))
+	p := &pod{name: cmp.Or(name, fmt.Sprint("web-", len(f.started)))}
+	env := slices.Concat(f.place(p), f.connectToDatabase(p), f.settings(p))
+	f.launch(p, env...)
 	f.publish(append(slices.Clone(f.running), p))
 	p.tell("status")
 	return p
+}
+
+// place gives a pod its address, and returns the variables for that.
+func (f *fleet) place(p *pod) []string {
+	if !*ownHosts {
+		p.ip = fmt.Sprint("127.72.0.", 1+len(f.started))
+		advertised, listened := p.ip+":"+f.advertisedPort, p.ip+":"+f.listenedPort
+		p.cleanUp = append(p.cleanUp, startProxy(listenAt(f.t, advertised), "tcp", listened, func(conn net.Conn) func() flow { return f.peerFlow(conn, p) }))
+		return []string{"RAFTLOCK_LISTEN_PEER=" + listened, "RAFTLOCK_ADVERTISE_PEER=" + advertised, "XDG_CACHE_HOME=" + filepath.Join(f.dir, p.ip)}
+	}
+	if p.host = f.host; p.host == nil {
+		p.host = newHost(f.t)
+		p.cleanUp = append(p.cleanUp, p.host.remove)
+	}
+	p.ip = p.host.ip
+	return []string{"XDG_CACHE_HOME=" + filepath.Join(f.dir, p.ip)}
+}
+
+// settings has a variable of the library only for what differs from its defaults.
+func (f *fleet) settings(p *pod) []string {
+	env := []string{fmt.Sprint("DRAIN=", f.drain)}
+	if f.secrets != "" {
+		env = append(env, "RAFTLOCK_SECRET="+f.secrets)
+	}
+	if !f.withoutJoin {
+		env = append(env, "RAFTLOCK_JOIN=peers.test.:"+f.advertisedPort, "RAFTLOCK_NAME="+p.name, "RAFTLOCK_DATA_DIR="+p.name)
+	}
+	if f.grace != defaultGrace || f.ttl != defaultTTL {
+		env = append(env, fmt.Sprint("RAFTLOCK_ARBITER_GRACE=", f.grace), fmt.Sprint("RAFTLOCK_DEFAULT_TTL=", f.ttl))
+	}
+	if f.sharedPool {
+		env = append(env, "SHARED_POOL=yes")
+	}
+	return env
+}
+
+// cutOff lets pods reach only each other, the remote client and the database, until heal is called.
+func (f *fleet) cutOff(pods ...*pod) (heal func()) {
+	set := func(cut bool, verb string) {
+		for _, p := range pods {
+			p.cutOff.Store(cut)
+		}
+		if *ownHosts {
+			routeApart(f.t, verb, pods)
+		}
+	}
+	set(true, "add")
+	return func() { set(false, "delete") }
 }
 
 // peerFlow stalls the connections that cross a partition. The remote client reaches both sides.
@@ -206,12 +278,23 @@ func (f *fleet) kill(pods ...*pod) {
 	f.remove(pods)
 }
 
+func (f *fleet) signal(sig os.Signal, pods ...*pod) {
+	for _, p := range pods {
+		must(f.t, p.cmd.Process.Signal(sig))
+	}
+}
+
 // stop shuts pods down, all at once.
 func (f *fleet) stop(pods ...*pod) {
 	f.t.Helper()
 	for _, p := range pods {
 		must(f.t, p.input.Close())
 	}
+	f.awaitExit(pods...)
+}
+
+func (f *fleet) awaitExit(pods ...*pod) {
+	f.t.Helper()
 	for _, p := range pods {
 		f.await(p.name+" ends", p.ended)
 		gaveUp := p.cmd.ProcessState.ExitCode() == 1 // Close does not wait long for an overloaded machine
@@ -225,7 +308,7 @@ func (f *fleet) stop(pods ...*pod) {
 func (f *fleet) remove(pods []*pod) {
 	for _, p := range pods {
 		<-p.gone
-		for _, stop := range p.stopProxy {
+		for _, stop := range p.cleanUp {
 			stop()
 		}
 	}
@@ -236,11 +319,17 @@ func (f *fleet) remove(pods []*pod) {
 func (f *fleet) roll() {
 	f.t.Helper()
 	for _, old := range f.instances() {
-		p := f.startOn("")
-		f.await(p.name+" is ready", func() bool { return f.status(p).subject != "unready" })
-		p.tell("share busy")
-		f.stop(old)
+		f.replace(old)
 	}
+}
+
+func (f *fleet) replace(old *pod) *pod {
+	f.t.Helper()
+	p := f.startOn("")
+	f.await(p.name+" is ready", func() bool { return f.status(p).subject != "unready" })
+	p.tell("share busy")
+	f.stop(old)
+	return p
 }
 
 func (p *pod) tell(commands ...string) {

@@ -12,7 +12,10 @@ import (
 	"github.com/raftlock/raftlock/internal/join/mandate"
 )
 
-var fullTable = flag.Bool("arbiter.table", false, "TestHealing runs all rows, with a grace period and a TTL of 30 s, and checks their times")
+var (
+	fullTable  = flag.Bool("arbiter.table", false, "TestHealing runs all rows, and checks their times")
+	rowsAtOnce = flag.Int("arbiter.parallel", 7, "how many deployments run at once")
+)
 
 type healingRow struct {
 	name  string
@@ -22,8 +25,12 @@ type healingRow struct {
 
 // TestHealing shows that a cluster of processes without disks needs no person, with its arbiter in
 // PostgreSQL. Each row also checks that no lock ever has two holders, and that tokens rise.
+// With -arbiter.hosts, the instances have no setting but their database.
 func TestHealing(t *testing.T) {
 	cfg := newFleetConfig(t)
+	if *ownHosts {
+		cfg.withoutJoin, cfg.grace = true, defaultGrace
+	}
 	if !*fullTable {
 		cfg.grace, cfg.ttl, cfg.timed = 10*time.Second, 3*time.Second, false
 	}
@@ -35,11 +42,26 @@ func TestHealing(t *testing.T) {
 		{"two of three are killed", false, func(f *fleet) { replaceVoters(f, 2) }},
 		{"finished work after a kill of all", false, func(f *fleet) { rememberWork(f, false) }},
 		{"finished work after a scale to zero", false, func(f *fleet) { rememberWork(f, true) }},
-		{"the database hangs", false, func(f *fleet) { loseDatabase(f, stalled, "exhaust forever") }},
-		{"the database is down", false, func(f *fleet) { loseDatabase(f, reset, "exhaust") }},
+		{"the database hangs", false, func(f *fleet) { loseDatabase(f, stalled, "") }},
+		{"the database is down", false, func(f *fleet) { loseDatabase(f, reset, "") }},
 		{"the leader of two is killed", true, func(f *fleet) { killOneOfTwo(f, 0) }},
 		{"the follower of two is killed", false, func(f *fleet) { killOneOfTwo(f, 1) }},
 		{"scaled to zero", true, scaleToZero},
+		{"a failover loses the takeover of a pair", true, failOverPair},
+		{"a failover hides renewals from one of three", false, failOverOneOfThree},
+		{"staging starts on a dump", true, startOnDump},
+		{"staging is refreshed", false, func(f *fleet) { refreshStaging(f, false) }},
+		{"staging from a dump is refreshed", false, func(f *fleet) { refreshStaging(f, true) }},
+		{"three are killed in mid-drain, beside ready ones", true, func(f *fleet) { killInDrain(f, true) }},
+		{"three are killed in mid-drain, beside starting ones", false, func(f *fleet) { killInDrain(f, false) }},
+	}
+	if *ownHosts {
+		rows = append(rows, oneCallRows...)
+	} else {
+		rows = append(rows,
+			healingRow{"the database of a shared pool hangs", false, func(f *fleet) { loseDatabase(f, stalled, "exhaust forever") }},
+			healingRow{"the database of a shared pool is down", false, func(f *fleet) { loseDatabase(f, reset, "exhaust") }},
+		)
 	}
 	for _, n := range []int{1, 2, 3, 10} {
 		rows = append(rows, healingRow{fmt.Sprint("first start of ", n), false, func(f *fleet) { f.firstStart(n) }})
@@ -51,7 +73,7 @@ func TestHealing(t *testing.T) {
 // But the processes of all rows together would overload two cores.
 func runRows(t *testing.T, cfg fleetConfig, rows []healingRow) {
 	var all sync.WaitGroup
-	slots := make(chan struct{}, 5)
+	slots := make(chan struct{}, *rowsAtOnce)
 	for _, row := range rows {
 		slots <- struct{}{}
 		all.Go(func() {
@@ -67,6 +89,7 @@ func (f *fleet) firstStart(n int) []*pod {
 	f.t.Helper()
 	begun := time.Now()
 	f.start(n)
+	f.startRemote()
 	f.serves(f.remote, fmt.Sprint("first start of ", n), begun, 20*time.Second)
 	f.ask("probe", "probed", f.running...)
 	if n == 1 {
@@ -120,7 +143,7 @@ func killOneOfTwo(f *fleet, victim int) {
 
 func partitionPair(f *fleet) {
 	voters := f.startAtWork(2)
-	voters[0].cutOff.Store(true)
+	heal := f.cutOff(voters[0])
 	cut := time.Now()
 	for _, p := range voters {
 		p.tell("probe")
@@ -138,8 +161,7 @@ func partitionPair(f *fleet) {
 	if got := f.events.find(cut, loser.name, "granted", ""); len(got) > 0 {
 		f.t.Errorf("both sides serve: %v", got)
 	}
-	winner.cutOff.Store(false)
-	loser.cutOff.Store(false)
+	heal()
 	healed := time.Now()
 	f.awaitEvent(cut, loser.name, "granted", "")
 	f.awaitTolerance()
@@ -162,10 +184,8 @@ func scaleToZero(f *fleet) {
 // instances. The remote client reaches all.
 func hideOldCluster(f *fleet) {
 	old := f.startAtWork(3)
-	for _, p := range old {
-		p.cutOff.Store(true)
-		p.database.Store(int32(stalled))
-	}
+	heal := f.cutOff(old...)
+	setDatabase(stalled, old...)
 	cut := time.Now()
 	fresh := f.start(3)
 	f.work(fresh...)
@@ -176,10 +196,8 @@ func hideOldCluster(f *fleet) {
 	if held := f.events.find(cut, old[0].name, "holds", ""); f.timed && (len(held) == 0 || held[len(held)-1].at.Sub(cut) < f.grace*2/3) {
 		f.t.Error("the old cluster has not lived on behind the partition")
 	}
-	for _, p := range old {
-		p.cutOff.Store(false)
-		p.database.Store(int32(passing))
-	}
+	heal()
+	setDatabase(passing, old...)
 	healed := time.Now()
 	f.ask("probe", "probed", old...)
 	f.settle()
@@ -218,12 +236,7 @@ func rememberWork(f *fleet, graceful bool) {
 	startJobs()
 	f.awaitEvent(time.Now().Add(5*time.Second), "", "ran", "report")
 
-	runs := f.events.all("ran", "report")
-	for i, run := range runs[1:] {
-		if run.number != runs[i].number+1 {
-			f.t.Errorf("the job has repeated or skipped a due time:\n%v\n%v", runs[i], run)
-		}
-	}
+	f.checkEachRunOnce("report")
 	if once, idle := f.events.all("ran", "once"), f.events.find(ended, "", "ran", "idle"); len(once) != 1 || len(idle) > 0 {
 		f.t.Errorf("Once has run as %v, and the paused job as %v", once, idle)
 	}
@@ -231,7 +244,7 @@ func rememberWork(f *fleet, graceful bool) {
 	f.awaitEvent(ended, "", "ran", "idle")
 }
 
-// The last instances know only the new secret, and must accept the record.
+// The last instances know only the new secret, and must accept the record. The first may have generated theirs.
 func rotateSecret(f *fleet) {
 	f.firstStart(3)
 	f.work(f.remote)
@@ -246,23 +259,23 @@ func rotateSecret(f *fleet) {
 	f.killAndReplace(f.running...)
 }
 
-// The outage lasts two thirds of the grace period. The application never gives its connections back.
-// If the outage breaks the reserved connection, the application must not take that slot: see arbiter.SQL.
+// The outage lasts two thirds of the grace period. With a command to exhaust it, the arbiter shares
+// a pool whose connections the application never gives back. If the outage breaks the reserved
+// connection, the application must not take that slot: see arbiter.SQL.
 func loseDatabase(f *fleet, outage flow, exhaust string) {
+	f.sharedPool = exhaust != ""
 	voters := f.startAtWork(3)
-	f.ask(exhaust, "exhausted", voters...)
-	for _, p := range voters {
-		p.database.Store(int32(outage))
+	if f.sharedPool {
+		f.ask(exhaust, "exhausted", voters...)
 	}
+	setDatabase(outage, voters...)
 	begun := time.Now()
 	<-time.After(f.grace / 3)
 	killed := time.Now()
 	f.kill(voters[0])
 	f.serves(f.remote, "leader killed in the outage", killed, f.grace/3)
 	<-time.After(time.Until(begun.Add(f.grace * 2 / 3)))
-	for _, p := range voters {
-		p.database.Store(int32(passing))
-	}
+	setDatabase(passing, voters...)
 	ended := time.Now()
 	for time.Since(ended) < f.grace { // by then, each mandate from before the outage has ended
 		asked := time.Now()

@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
-var releasedService = flag.String("arbiter.old", "", "internal/service, built in a release that has no arbiter")
+var releasedService = flag.String("arbiter.old", "", "internal/service, built in an older release")
 
 // TestArbiterRollout turns the arbiter on and off with rollouts from and to a release without it.
 func TestArbiterRollout(t *testing.T) {
@@ -50,6 +50,7 @@ func rollOn(f *fleet, n int) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
 	defer cancel()
 	must(f.t, operator.Operator{Transport: dialer, Addresses: addresses}.Init(ctx, protocol.InitRequest{Expect: n}))
+	f.startRemote()
 	f.settle()
 	f.work(f.remote)
 	f.awaitWork(f.remote)

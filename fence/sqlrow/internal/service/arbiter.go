@@ -3,7 +3,6 @@ package main
 import (
 	"database/sql"
 	"os"
-	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/embed"
@@ -11,9 +10,8 @@ import (
 )
 
 func init() {
-	configure = func(cfg *embed.Config, db *sql.DB) (err error) {
+	useSharedPool = func(cfg *embed.Config, db *sql.DB) error {
 		cfg.Arbiter = arbiter.SQL(db, fence.PostgreSQL, os.Getenv("ARBITER"))
-		cfg.ArbiterGrace, err = time.ParseDuration(os.Getenv("GRACE"))
-		return err
+		return parseDuration("RAFTLOCK_ARBITER_GRACE", &cfg.ArbiterGrace)
 	}
 }

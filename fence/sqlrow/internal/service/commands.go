@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -20,9 +21,13 @@ func (s *service) do(ctx context.Context, command, argument string) error {
 	case "probe":
 		s.probe(ctx)
 	case "hold":
-		s.contend(ctx, argument, -1)
+		s.contend(ctx, argument, s.ttl, -1)
+	case "hold-long":
+		s.contend(ctx, argument, 2*s.ttl, -1)
 	case "share":
-		s.contend(ctx, argument, 2)
+		s.contend(ctx, argument, s.ttl, 2)
+	case "exit":
+		os.Exit(0)
 	case "status":
 		s.reportStatus(ctx)
 	case "exhaust":
@@ -73,9 +78,9 @@ func (s *service) probe(ctx context.Context) {
 
 // contend takes a lock again and again. It holds it for a number of steps, or as long as it can if
 // that is negative.
-func (s *service) contend(ctx context.Context, lock string, steps int) {
+func (s *service) contend(ctx context.Context, lock string, ttl time.Duration, steps int) {
 	for ok := true; ok; ok = pause(ctx) {
-		held, err := client.Hold(ctx, s.locks, lock, client.WithTTL(s.ttl))
+		held, err := client.Hold(ctx, s.locks, lock, client.WithTTL(ttl))
 		if err != nil {
 			continue
 		}

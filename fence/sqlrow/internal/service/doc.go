@@ -1,10 +1,11 @@
 // Service is the program that the tests of a cluster without disks run as real processes. It embeds
-// an instance, or is a remote client if LISTEN is empty. It reads commands from its input, and shuts
-// down when the input ends.
+// an instance, or is a remote client if ENDPOINTS is set. It reads commands from its input, and shuts
+// down when the input ends. An instance uses embed.Run and arbiter.OpenSQL. With SHARED_POOL, it uses
+// embed.Open and arbiter.SQL.
 //
 // All processes of a deployment run in one directory. They append what they see to the file
-// "events", and look up the name in Join in the file "peers".
+// "events", and look up host names in the file "peers".
 //
-// make arbiter-rollout also builds it in an older release, without arbiter.go. So the other files
-// must use nothing new.
+// make arbiter-rollout also builds it in older releases, without run.go, and without arbiter.go if
+// the release has no arbiter. So the other files must use nothing new.
 package main

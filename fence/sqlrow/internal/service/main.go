@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -22,8 +23,11 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// configure adds the settings that an older release lacks.
-var configure = func(*embed.Config, *sql.DB) error { return nil }
+// Other files set these, if the release has what they need.
+var (
+	useSharedPool = func(*embed.Config, *sql.DB) error { return nil }
+	runInOneCall  func(*service) error
+)
 
 type service struct {
 	name   string
@@ -47,37 +51,49 @@ func main() {
 
 func run() (err error) {
 	s := &service{name: os.Getenv("NAME")}
-	if s.ttl, err = time.ParseDuration(os.Getenv("TTL")); err != nil {
+	if err := parseDuration("TTL", &s.ttl); err != nil {
 		return err
 	}
 	if s.events, err = os.OpenFile("events", os.O_WRONLY|os.O_APPEND, 0); err != nil {
 		return err
 	}
-	if os.Getenv("LISTEN") == "" {
+	if os.Getenv("ENDPOINTS") != "" {
 		if err := s.dial(); err != nil {
 			return err
 		}
-		s.obey()
+		s.obey(os.Stdin)
 		return s.locks.Close()
+	}
+	if runInOneCall != nil && os.Getenv("SHARED_POOL") == "" {
+		return runInOneCall(s)
 	}
 	if err := s.open(); err != nil {
 		return err
 	}
-	s.obey()
+	s.obey(os.Stdin)
 	return errors.Join(s.member.Close(), s.db.Close())
+}
+
+// parseDuration leaves d as it is if the variable is empty.
+func parseDuration(variable string, d *time.Duration) (err error) {
+	if text := os.Getenv(variable); text != "" {
+		*d, err = time.ParseDuration(text)
+	}
+	return err
 }
 
 func (s *service) open() (err error) {
 	cfg := embed.Config{
-		Name: s.name, DataDir: os.Getenv("DATA"), Join: []string{os.Getenv("JOIN")}, Secret: os.Getenv("SECRET"), Ephemeral: true,
-		ListenPeer: os.Getenv("LISTEN"), AdvertisePeer: os.Getenv("ADVERTISE"), Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Name: s.name, DataDir: os.Getenv("RAFTLOCK_DATA_DIR"), Join: []string{os.Getenv("RAFTLOCK_JOIN")}, Secret: os.Getenv("RAFTLOCK_SECRET"),
+		ListenPeer: os.Getenv("RAFTLOCK_LISTEN_PEER"), AdvertisePeer: os.Getenv("RAFTLOCK_ADVERTISE_PEER"),
+		Ephemeral: true, Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
 	cfg.Limits.DefaultTTL = s.ttl
 	if s.db, err = sql.Open("pgx", os.Getenv("DATABASE")); err != nil {
 		return err
 	}
 	s.db.SetMaxOpenConns(poolSize)
-	if err := configure(&cfg, s.db); err != nil {
+	if err := useSharedPool(&cfg, s.db); err != nil {
 		return err
 	}
 	if s.member, err = embed.Open(cfg); err == nil {
@@ -101,7 +117,7 @@ func (s *service) dial() (err error) {
 	if err := s.useCertificateOf(os.Getenv("SECRET")); err != nil {
 		return err
 	}
-	s.locks, err = client.Dial(client.Config{Endpoints: []string{os.Getenv("JOIN")}, TLS: config, DialOptions: []grpc.DialOption{grpc.WithNoProxy()}})
+	s.locks, err = client.Dial(client.Config{Endpoints: []string{os.Getenv("ENDPOINTS")}, TLS: config, DialOptions: []grpc.DialOption{grpc.WithNoProxy()}})
 	return err
 }
 
@@ -121,9 +137,9 @@ func (s *service) useCertificateOf(text string) error {
 }
 
 // obey runs each command in the background, until the command "rest" or the end of the input.
-func (s *service) obey() {
+func (s *service) obey(commands io.Reader) {
 	var running sync.WaitGroup
-	for input, more := bufio.NewScanner(os.Stdin), true; more; {
+	for input, more := bufio.NewScanner(commands), true; more; {
 		ctx, stop := context.WithCancel(context.Background())
 		for more = input.Scan(); more && input.Text() != "rest"; more = input.Scan() {
 			command, argument, _ := strings.Cut(input.Text(), " ")

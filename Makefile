@@ -99,8 +99,13 @@ one-call-table: ## the same and more, with embed.Run, no setting and a network n
 	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \
 		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
 
+.PHONY: arbiter-cost
+arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 6 minutes)
+	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 30m -run '^TestArbiterCost$$' . -servers -arbiter.cost 1m
+
 .PHONY: arbiter-rollout
-arbiter-rollout: ## turn the arbiter on with a rollout from the last release without one, and off again (Linux, PostgreSQL, 3 minutes)
+arbiter-rollout: ## roll this version out over a release with an arbiter and one without, and back (Linux, PostgreSQL, 8 minutes)
+	scripts/arbiter-rollout.sh d219bbd2
 	scripts/arbiter-rollout.sh 30c7e726
 
 .PHONY: long

@@ -127,7 +127,7 @@ race-long: ## run every test under the race detector (LONGPKGS=packages)
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
-	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture torture-fixed torture-arbiter fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a cf7d444b 30c7e726' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
+	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture torture-fixed torture-arbiter fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a cf7d444b 30c7e726 d219bbd2' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
 
 .PHONY: newest-grpc
 newest-grpc: ## test the servers, the clients and the limits on memory with the newest grpc-go

@@ -79,6 +79,14 @@ var baselines = []baseline{
 		hasGroups:   true,
 		hasSticky:   true,
 	},
+	{
+		commit: "d219bbd2",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md",
+			":!internal/*_test.go", ":!examples/nightly/*_test.go",
+			":!examples/service", // it needs SQL drivers, which this module lacks
+		},
+	},
 }
 
 func (b baseline) fixture(name string) string { return filepath.Join("testdata", b.commit, name) }

@@ -15,6 +15,7 @@ func samples(*testing.T) map[string][]byte {
 		ID: id, Name: "web-1", Address: "web-1.test:7101", Zone: "a", Closing: true, Node: node, Voter: true,
 		KnowsCluster: true, Cluster: cluster, Promise: "0f1e", AutoPause: time.Minute,
 		Protocol: autopilot.Protocol, ClientAddress: "web-1.test:7001", Ephemeral: true, Resigns: true, HeardOf: cluster, Blocked: true,
+		Arbiter: 11, ArbiterFails: true,
 	}
 	seats := []autopilot.Seat{{Name: from.Name, Address: from.Address, Node: node, Voter: true, ClientAddress: from.ClientAddress}, {Name: "vacant"}}
 	attempt := autopilot.Attempt{ID: 1<<63 + 4, Stopped: true, Choice: autopilot.Choice{Instance: id, Label: "web-1@000004"}}
@@ -38,10 +39,15 @@ func samples(*testing.T) map[string][]byte {
 		}},
 		"message-remains": Message{From: from, ClusterName: "billing", Remains: &autopilot.Remains{
 			Attempt: attempt, Log: autopilot.Log{Term: 4, Index: 12, Roster: 9, Seats: seats, LastWrite: time.Now().UTC(), LongestTTL: time.Minute}, HasLeader: true,
+			Work: &autopilot.Work{Term: 4, Index: 12, LeftOut: 3, Records: []autopilot.WorkRecord{{Lock: "once:done", Owner: "web-1", Token: 7, Left: time.Hour, Metadata: map[string]string{"a": "b"}}}},
 		}},
 		"message-view": Message{From: from, ClusterName: "billing", View: &View{
 			Index: 9, Term: 4, Leader: from.Address, LeaderName: from.Name, LeaderClients: from.ClientAddress, Pause: time.Second,
 			Seats: seats, Instances: []autopilot.Report{*from}, Protocol: autopilot.Protocol, Missing: []string{"web-2"}, Conflict: "two clusters",
+			Allowance: time.Second, Arbiter: Arbiter{
+				Generation: 12, TTL: time.Minute, Paired: true, Off: true, LeftOut: 3,
+				Began: autopilot.Takeover{Reason: autopilot.Abandoned, Instance: from.Name, At: time.Now().UTC(), Pause: time.Second, FromLog: true},
+			},
 			Next: autopilot.Step{Action: autopilot.Add, Name: "web-3", Address: "web-3.test:7101", Reason: autopilot.Closing, About: from.Name},
 		}},
 	} {

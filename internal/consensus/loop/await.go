@@ -174,8 +174,10 @@ func (l *Loop) ChangeMembers(ctx context.Context, req *membership.Request) (*fai
 
 func isRefusal(f *failure.Failure) bool { return f.Details[failure.DetailChange] != "" }
 
+// mayRepeatChange reports whether another attempt may succeed: this member still runs, and no leader has refused the request.
 func mayRepeatChange(f *failure.Failure) bool {
-	return !f.Closed && !isRefusal(f) && (f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_NO_LEADER)
+	isTransient := f.Code == pb.ErrorCode_UNAVAILABLE || f.Code == pb.ErrorCode_NO_LEADER
+	return isTransient && !f.Closed && !isRefusal(f)
 }
 
 // lastFailure is what the failure of a request's last attempt means. unsure says that an attempt may have had an effect.

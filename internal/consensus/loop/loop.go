@@ -393,7 +393,8 @@ func (l *Loop) checkReady(st *replica.Status) {
 			return
 		}
 		succeeded := l.probe.Reply.Failure == nil
-		if l.probe = nil; succeeded {
+		l.probe = nil
+		if succeeded {
 			close(l.ready)
 			return
 		}

@@ -287,7 +287,9 @@ func (r *Replica) endWaits(events []fsm.Event) {
 // A request whose outcome is unknown is not repeated. If the first was applied, a new call may
 // have claimed the grant since. A second would then shorten a grant that its holder relies on.
 func (r *Replica) Unheard(res *command.Result) {
-	if res.Code != pb.ErrorCode_OK || res.Queued || res.Claim == 0 || !r.formats.writes.Has(command.KnowsWhoIsTold) {
+	isGrant := res.Code == pb.ErrorCode_OK && !res.Queued
+	toldOnlyThisCall := res.Claim != 0
+	if !isGrant || !toldOnlyThisCall || !r.formats.writes.Has(command.KnowsWhoIsTold) {
 		return
 	}
 	l := &res.Lock

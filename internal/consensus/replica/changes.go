@@ -39,8 +39,10 @@ func (ch *changes) noteCommit(commit uint64, tick, electionTicks int) {
 // cluster, a slower disk always lacks many entries. There it is enough to have what was
 // committed at most one election timeout ago.
 func (ch *changes) isClose(match, commit uint64, tick, electionTicks int) bool {
-	busy, recent := ch.newer > ch.older+promoteBehind, tick-ch.notedAt <= electionTicks
-	return match+promoteBehind >= commit || busy && recent && match >= ch.newer
+	lacksFew := match+promoteBehind >= commit
+	clusterIsBusy := ch.newer > ch.older+promoteBehind
+	hasRecentCommit := tick-ch.notedAt <= electionTicks && match >= ch.newer
+	return lacksFew || (clusterIsBusy && hasRecentCommit)
 }
 
 // noteAnswer has the requests that wait looked at again when a member has written.
@@ -92,11 +94,16 @@ func (ch *changes) placed(entries []*raftpb.Entry) {
 // If the entry shows that the change was overwritten, its call is in exits.
 func (ch *changes) settle(index, term uint64) (asker *Call, mine bool, exits []exit) {
 	f := ch.flight
-	if f == nil || f.term == term && f.index != index || f.term > term {
+	if f == nil {
+		return nil, false, nil
+	}
+	isTheChange := term == f.term && index == f.index
+	wasOverwritten := term > f.term // terms never fall along the log, so the change cannot follow this entry
+	if !isTheChange && !wasOverwritten {
 		return nil, false, nil
 	}
 	ch.flight, ch.dirty = nil, true
-	if f.term == term {
+	if isTheChange {
 		return f.call, true, nil
 	}
 	return nil, false, retryChange(f.call)

@@ -21,7 +21,7 @@ type Contacts struct {
 
 // Contacts returns a value that belongs to the caller.
 func (r *Replica) Contacts() Contacts {
-	c := Contacts{Roster: r.roster, Term: r.term, Leads: r.leader.serving() && !r.leader.handingOver}
+	c := Contacts{Roster: r.roster, Term: r.term, Leads: r.leader.servesAndStays()}
 	if !c.Leads {
 		return c
 	}

@@ -106,7 +106,9 @@ func (r *Replica) forgetLostLeader() {
 
 // campaignFirst spares a new cluster its first election timeout.
 func (r *Replica) campaignFirst() {
-	if !r.cfg.Smallest || r.applied > snapshot.FirstIndex || r.term > 1 || r.lead != 0 || r.role != raft.StateFollower {
+	clusterIsNew := r.applied <= snapshot.FirstIndex && r.term <= 1
+	awaitsElection := r.lead == 0 && r.role == raft.StateFollower
+	if !r.cfg.Smallest || !clusterIsNew || !awaitsElection {
 		return
 	}
 	if voters, reached := r.voters(); reached > voters/2 {
@@ -155,7 +157,9 @@ func (r *Replica) HandOverToAny() {
 // it needs the entry of a hand-over for its own next start: that goes on from the last stamp.
 func (r *Replica) PrepareToEnd() {
 	r.HandOverToAny()
-	if voters, _ := r.voters(); voters == 1 && r.leader.serving() && r.clock.isQuiet() && r.hasEnds() {
+	voters, _ := r.voters()
+	servesAlone := voters == 1 && r.leader.serving()
+	if servesAlone && r.clock.isQuiet() && r.hasEnds() {
 		r.leader.handingOver, r.leader.stampWanted = true, true
 	}
 }
@@ -259,14 +263,18 @@ func (r *Replica) successor() uint64 {
 	var best, match uint64
 	target := r.leader.target
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if kind != raft.ProgressTypePeer || id == r.cfg.Self || !r.links.active(id, r.ticks) || target != 0 && id != target {
+		isOtherVoter := kind == raft.ProgressTypePeer && id != r.cfg.Self
+		fitsTarget := target == 0 || id == target
+		if !isOtherVoter || !fitsTarget || !r.links.active(id, r.ticks) {
 			return
 		}
 		if slices.Contains(r.leader.asked, id) {
 			return
 		}
 		has := min(pr.Match, cmp.Or(r.leader.enough, pr.Match))
-		if best == 0 || has > match || has == match && id-r.cfg.Self < best-r.cfg.Self {
+		earlierInRing := id-r.cfg.Self < best-r.cfg.Self // ids below this member's wrap around, and come last
+		isBetter := has > match || (has == match && earlierInRing)
+		if best == 0 || isBetter {
 			best, match = id, has
 		}
 	})
@@ -289,7 +297,8 @@ func (r *Replica) watchCommits() {
 	if r.snapshots.moving(r.conf.GetVoters(), r.stuckTicks()) {
 		return // the majority may need that snapshot, and a successor would begin it anew
 	}
-	if l.stalled++; l.stalled < stallTimeouts*r.cfg.ElectionTicks || !r.othersMayCommit() {
+	l.stalled++
+	if l.stalled < stallTimeouts*r.cfg.ElectionTicks || !r.othersMayCommit() {
 		return
 	}
 	if len(r.snapshots.sending) > 0 {
@@ -321,8 +330,10 @@ func (r *Replica) stuckTicks() int {
 //   - An earlier offer was not taken.
 //   - This leader was a successor itself, and has not served. The two would take turns for ever.
 func (r *Replica) offerIsInVain(to uint64) bool {
-	return r.raw.Status().Progress[to].Match <= r.commit || r.leader.offered ||
-		r.handedTerm == r.term && r.stampTerm != r.term
+	hasNoWaitingEntry := r.raw.Status().Progress[to].Match <= r.commit
+	wasSuccessor, hasServed := r.handedTerm == r.term, r.stampTerm == r.term
+	wouldTakeTurns := wasSuccessor && !hasServed
+	return hasNoWaitingEntry || r.leader.offered || wouldTakeTurns
 }
 
 // resign ends this leadership without a successor. raft has no call for that, so it is told
@@ -341,15 +352,18 @@ func (r *Replica) resign(peer uint64) {
 func (r *Replica) othersMayCommit() bool {
 	voters, left, self := 0, 0, 0
 	r.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if kind == raft.ProgressTypePeer {
-			voters++
-			unserved := pr.State == tracker.StateSnapshot || r.log.lacks(pr.Next)
-			if id != r.cfg.Self && (pr.Match > r.commit || !r.links.active(id, r.ticks) || unserved) {
-				left++
-			}
-			if pr.Match > r.commit && r.links.active(id, r.ticks) { // no member is its own peer
-				self = 1
-			}
+		if kind != raft.ProgressTypePeer {
+			return
+		}
+		voters++
+		answers := r.links.active(id, r.ticks) // false for this member, which is not its own peer
+		writes := pr.Match > r.commit
+		isStuck := answers && !writes && !r.needsSnapshot(&pr)
+		if id != r.cfg.Self && !isStuck {
+			left++
+		}
+		if answers && writes {
+			self = 1
 		}
 	})
 	return left+self > voters/2

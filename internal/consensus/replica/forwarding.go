@@ -37,8 +37,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 	if r.isAcquireOfRemoved(&m.Cmd, from) {
 		return
 	}
-	// A call from an old stream or term is late: its sender repeats it. Older members send no term.
-	if undoesIfLate(&m) && (session != r.links.calls[from].in || m.Term != 0 && m.Term < r.term) {
+	if undoesIfLate(&m) && r.isLate(&m, from, session) {
 		r.tell(from, frame.Forward{Kind: frame.Failed, ID: m.ID, Failure: failure.Elsewhere})
 		return
 	}
@@ -53,7 +52,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 			c.Patience = r.unheardPatience()
 		}
 		c.Refusal = cmp.Or(CheckInput(&c.Cmd), r.cfg.Limits.Check(&c.Cmd)) // older members do not check
-		if r.admitForwarded(c, arrived) && (c.waits() || isRepeatedAcquire(&c.Cmd) || isForced(&m)) {
+		if r.admitForwarded(c, arrived) && mustEndWithCaller(c, &m) {
 			r.waiters.remember(c)
 			r.hearFrom(from) // or dropSilent would send it back at every tick
 		}
@@ -84,12 +83,30 @@ func (r *Replica) isAcquireOfRemoved(cmd *command.Command, from uint64) bool {
 	return from != 0 && cmd.Kind == command.Acquire && r.KnownMembers().ByNode(from) == nil
 }
 
+// isLate reports whether a call comes from an old stream or an old term. Its sender has given up
+// on this attempt then, and repeats the call.
+func (r *Replica) isLate(m *frame.Forward, from, session uint64) bool {
+	fromOldStream := session != r.links.calls[from].in
+	fromOldTerm := m.Term != 0 && m.Term < r.term // older members send no term
+	return fromOldStream || fromOldTerm
+}
+
 // undoesIfLate reports whether a call may undo what its caller has done after its repeat.
 // An Acquire with a request cannot: the table remembers how its repeat has ended.
 func undoesIfLate(m *frame.Forward) bool {
+	if m.Kind != frame.Call {
+		return m.Kind == frame.Change
+	}
 	kind := m.Cmd.Kind
-	undoes := kind == command.Enqueue || kind == command.Cancel || kind == command.Acquire && m.Cmd.Request == ""
-	return m.Kind == frame.Change || m.Kind == frame.Call && (undoes || isForced(m))
+	beginsOrEndsWait := kind == command.Enqueue || kind == command.Cancel
+	acquiresWithoutRequest := kind == command.Acquire && m.Cmd.Request == ""
+	return beginsOrEndsWait || acquiresWithoutRequest || isForced(m)
+}
+
+// mustEndWithCaller reports whether the leader must be able to find a forwarded call, to end it
+// when its caller leaves. m is the message that has brought it.
+func mustEndWithCaller(c *Call, m *frame.Forward) bool {
+	return c.waits() || isRepeatedAcquire(&c.Cmd) || isForced(m)
 }
 
 // isRepeatedAcquire reports whether a command is a later attempt of an Acquire. It must not be

@@ -136,7 +136,9 @@ func (f *forwards) takeQueued() (exits []exit) {
 func (f *forwards) part(leader uint64, tick int) {
 	f.partedFrom, f.partedAt = leader, tick
 	for _, c := range f.calls {
-		if c.Cmd.Kind != command.Renew && !c.Resumes && c.Change == nil && !c.Forced {
+		isUrgent := c.Cmd.Kind == command.Renew || c.Resumes
+		mustEndAtOnce := c.Change != nil || c.Forced
+		if !isUrgent && !mustEndAtOnce {
 			f.remove(c)
 			f.parted[c.id], c.stage = c, stageParted
 		}

@@ -52,6 +52,9 @@ type startEntry struct {
 
 func (l *leadership) serving() bool { return l.stage == leaderServing }
 
+// servesAndStays reports whether this member serves as the leader, and is not handing over.
+func (l *leadership) servesAndStays() bool { return l.serving() && !l.handingOver }
+
 // servesReads reports whether reads may be answered. After a promotion they wait for one
 // entry: nobody must rely on a new voter that a power cut can take back.
 func (l *leadership) servesReads() bool { return l.serving() && l.settled == l.promoted }

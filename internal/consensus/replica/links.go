@@ -90,7 +90,9 @@ func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 // session numbers. The news of an older stream may come after that of a newer one.
 // It may be from before a restart of the peer, with another build.
 func (r *Replica) InboundUp(peer, session uint64, carries Cargo, reads command.Format) {
-	if carries.Raft && session > r.links.raft[peer].in || carries.Calls && session > r.links.calls[peer].in {
+	newestForRaft := carries.Raft && session > r.links.raft[peer].in
+	newestForCalls := carries.Calls && session > r.links.calls[peer].in
+	if newestForRaft || newestForCalls {
 		r.peerReads(peer, reads)
 	}
 	if old := r.links.raft[peer]; carries.Raft {

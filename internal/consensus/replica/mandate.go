@@ -79,7 +79,8 @@ func (r *Replica) enforceMandate() {
 	if r.mayLead() && !tokensTooLow {
 		return
 	}
-	if r.refresh(); r.leads() {
+	r.refresh()
+	if r.leads() {
 		r.resign(r.cfg.Self)
 	}
 }
@@ -148,13 +149,20 @@ func IsRecord(lock, owner string, m command.Metadata) bool {
 		(input.IsJobOwner(owner) || slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == input.UntilKey }))
 }
 
-// mayChangeVoters holds back the changes that could make the arbiter's record wrong: one of a pair
-// may go on alone, and a new voter may lack the arbiter. The leader first writes the record, which
-// also voids all writes that are still on their way.
+// mayChangeVoters reports whether a change of the members may be proposed. If not, it asks the arbiter
+// for permission. Two kinds of change need that, because they could make the arbiter's record wrong:
+//   - A change to one of two voters. The record may still allow either of them to go on alone.
+//   - A promotion. The new voter may run without the arbiter.
+//
+// So the leader first writes the record, which also voids all writes that are still on their way.
+// The mandate from that write permits changes only in this term, and only to this roster.
 func (r *Replica) mayChangeVoters(c *membership.Change) bool {
 	m := r.roster.Find(c.Name)
-	matters := c.Kind == membership.Promote || m != nil && m.Voter && r.roster.Voters() == 2
-	if r.cfg.AskArbiter == nil || !matters || r.mandate.Term == r.term && r.mandate.Roster == r.roster.Index {
+	addsVoter := c.Kind == membership.Promote
+	changesPair := m != nil && m.Voter && r.roster.Voters() == 2
+	needsPermission := r.cfg.AskArbiter != nil && (addsVoter || changesPair)
+	hasPermission := r.mandate.Term == r.term && r.mandate.Roster == r.roster.Index
+	if !needsPermission || hasPermission {
 		return true
 	}
 	r.mandate.wantsChange = true

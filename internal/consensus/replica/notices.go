@@ -44,7 +44,10 @@ func (n *commitNotices) toPeer(m *raftpb.Message, now time.Time, out *Output) {
 
 // toDisk puts an append message into out, unless it is a notice.
 func (n *commitNotices) toDisk(m *raftpb.Message, now time.Time, out *Output) {
-	if len(m.GetEntries()) == 0 && len(m.GetResponses()) == 0 && m.GetTerm() == n.term && m.GetVote() == n.vote {
+	// Only a new commit index may wait. Entries, a term and a vote must be on disk before raft answers for them.
+	onlyCommitIsNew := len(m.GetEntries()) == 0 && m.GetTerm() == n.term && m.GetVote() == n.vote
+	answersWait := len(m.GetResponses()) > 0
+	if onlyCommitIsNew && !answersWait {
 		n.disk = m // its hard state is newer than that of a notice that waits
 		n.wait(now)
 		return

@@ -79,7 +79,9 @@ func (r *Replica) holdsBack() bool { return r.proposals.firstBeyond(r.commit) }
 // A leader that was deposed in this turn has passed its calls on, so it marks all that are left.
 // raft does not use RejectHint in these messages, and older builds ignore it.
 func (r *Replica) tellHoldingBack(m *raftpb.Message) {
-	if (r.holdsBack() || !r.leads()) && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat) {
+	fromLeader := m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat
+	wasDeposed := !r.leads()
+	if fromLeader && (r.holdsBack() || wasDeposed) {
 		markHoldingBack(m)
 	}
 }

@@ -31,14 +31,20 @@ func (r *Replica) Pause() (left time.Duration, paused bool) {
 
 // isPaused reports whether a call must be refused, because it could lead to a grant.
 func (r *Replica) isPaused(c *Call) bool {
-	if c.Read != readNone || c.Cmd.Kind != command.Acquire && c.Cmd.Kind != command.Enqueue {
+	asksForGrant := c.Cmd.Kind == command.Acquire || c.Cmd.Kind == command.Enqueue
+	if c.Read != readNone || !asksForGrant {
 		return false
 	}
 	_, paused := r.Pause()
 	return paused && !pausesJob(&c.Cmd)
 }
 
+// pausesJob reports whether a command only stores a job's pause, or the end of one. No work runs
+// under that grant, so it cannot overlap with a holder from the old cluster.
 func pausesJob(c *command.Command) bool {
-	return c.Kind == command.Acquire && !c.Wait && !c.Share.IsSet() && input.IsJobPause(c.Lock, c.Client) &&
-		slices.ContainsFunc(c.Metadata, func(p command.Pair) bool { return p.Key == "paused" })
+	isPlainAcquire := c.Kind == command.Acquire && !c.Wait && !c.Share.IsSet()
+	if !isPlainAcquire || !input.IsJobPause(c.Lock, c.Client) {
+		return false
+	}
+	return slices.ContainsFunc(c.Metadata, func(p command.Pair) bool { return p.Key == "paused" })
 }

@@ -31,5 +31,6 @@ func (r *Replica) nextPartialBatch() (time.Duration, bool) {
 
 // takesBatch reports whether this member serves, and has room for one more batch in flight.
 func (r *Replica) takesBatch() bool {
-	return r.leader.serving() && !r.proposals.refused && !r.leader.handingOver && len(r.proposals.flight) < maxInflight
+	hasRoom := len(r.proposals.flight) < maxInflight
+	return r.leader.servesAndStays() && !r.proposals.refused && hasRoom
 }

@@ -256,11 +256,17 @@ func (p *proposals) placed(entries []*raftpb.Entry, term uint64) {
 		next++
 	}
 	for _, e := range entries {
-		if next < len(p.flight) && e.GetTerm() == term && e.GetType() == raftpb.EntryNormal && len(e.GetData()) > 0 && p.flight[next].term == term {
+		awaitsIndex := next < len(p.flight) && p.flight[next].term == term
+		if awaitsIndex && e.GetTerm() == term && holdsBatch(e) {
 			p.flight[next].index = e.GetIndex()
 			next++
 		}
 	}
+}
+
+// holdsBatch reports whether an entry is a batch, and neither a change of the members nor one of raft's empty entries.
+func holdsBatch(e *raftpb.Entry) bool {
+	return e.GetType() == raftpb.EntryNormal && len(e.GetData()) > 0
 }
 
 // settle returns the batch that an applied entry is, or nil. It also returns the calls

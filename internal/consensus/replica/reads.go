@@ -148,8 +148,9 @@ func (rd *reads) putBack(rounds []*readRound) { rd.rounds = slices.Insert(rd.rou
 func (rd *reads) expire(m moment, electionTicks int, mayRepeat bool) (repeat []uint64, exits []exit) {
 	stale := false
 	for _, round := range rd.rounds {
-		switch late := !round.confirmed && m.ticks-round.begun > electionTicks; {
-		case late && mayRepeat && len(round.calls) > 0 && !slices.ContainsFunc(round.calls, m.tooLate):
+		late := !round.confirmed && m.ticks-round.begun > electionTicks
+		switch {
+		case late && mayRepeat && round.callersCanWait(m):
 			round.begun = m.ticks
 			repeat = append(repeat, round.id)
 		case late:
@@ -169,6 +170,11 @@ func (rd *reads) expire(m moment, electionTicks int, mayRepeat bool) (repeat []u
 		exits = append(exits, rd.takeAll()...)
 	}
 	return repeat, exits
+}
+
+// callersCanWait reports whether a round still has calls, and none of them has run out of patience.
+func (round *readRound) callersCanWait(m moment) bool {
+	return len(round.calls) > 0 && !slices.ContainsFunc(round.calls, m.tooLate)
 }
 
 // expireEnds ends the reads of new grants whose round began more than limit ticks ago, and waits

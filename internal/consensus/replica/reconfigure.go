@@ -57,12 +57,15 @@ func (r *Replica) processChanges() {
 // fulfilsTransfer reports whether a request asks for this member as the leader, and it is that.
 func (r *Replica) fulfilsTransfer(c *Call) bool {
 	m := r.roster.Find(c.Change.Transfer)
-	return m != nil && m.Node == r.cfg.Self && r.leader.serving() && !r.leader.handingOver
+	asksForSelf := m != nil && m.Node == r.cfg.Self
+	return asksForSelf && r.leader.servesAndStays()
 }
 
-// mayChange reports whether a change may be proposed now.
+// mayChange reports whether a change may be proposed now. Only a leader that serves knows which
+// earlier changes are committed, and raft takes one change at a time.
 func (r *Replica) mayChange() bool {
-	return r.leader.serving() && !r.leader.handingOver && !r.proposals.refused && r.changes.flight == nil
+	changeInFlight := r.changes.flight != nil
+	return r.leader.servesAndStays() && !r.proposals.refused && !changeInFlight
 }
 
 // process takes the next step for one request. False means that the request waits on.
@@ -102,8 +105,10 @@ func (r *Replica) process(c *Call) bool {
 // That one may reach no majority, and each try would cost an election. A target of 0 means any.
 // After a long time without a leader, the failed hand-over says nothing any more.
 func (r *Replica) hasLost(target uint64) bool {
-	to, recent := r.changes.handedTo, r.ticks-r.changes.handedAt <= stallTimeouts*r.cfg.ElectionTicks
-	return recent && (target == 0 || target == to) && r.links.reaches(to, r.ticks)
+	successor := r.changes.handedTo
+	failedLately := r.ticks-r.changes.handedAt <= stallTimeouts*r.cfg.ElectionTicks
+	fitsTarget := target == 0 || target == successor
+	return failedLately && fitsTarget && r.links.reaches(successor, r.ticks)
 }
 
 // behind returns the members that lack entries which were committed long ago. A member that
@@ -149,22 +154,32 @@ func (r *Replica) proposeChange(next *membership.Change, asker *Call) bool {
 }
 
 // promoteLearner makes a voter of a learner that has caught up. Nobody has to ask for it.
-//
-// A learner whose disk hangs may lack only a few entries, and its vote could stop the cluster.
-// So it must have written the last change of the members, and what was committed long ago.
+// Of several, it takes the one with the lowest id.
 func (r *Replica) promoteLearner() {
 	var ready uint64
-	needed := max(r.roster.Index, r.changes.older)
 	r.raw.WithProgress(func(node uint64, kind raft.ProgressType, pr tracker.Progress) {
-		if kind == raft.ProgressTypeLearner && pr.State == tracker.StateReplicate && pr.Match >= needed &&
-			r.changes.isClose(pr.Match, r.commit, r.ticks, r.cfg.ElectionTicks) &&
-			r.links.reaches(node, r.ticks) && (ready == 0 || node < ready) && !r.changes.vacates(r.roster.NameOf(node)) {
+		if kind != raft.ProgressTypeLearner || !r.hasCaughtUp(&pr) || !r.links.reaches(node, r.ticks) {
+			return
+		}
+		isLowest := ready == 0 || node < ready
+		if isLowest && !r.changes.vacates(r.roster.NameOf(node)) {
 			ready = node
 		}
 	})
 	if m := r.roster.ByNode(ready); m != nil && !m.Voter {
 		r.proposeChange(&membership.Change{Kind: membership.Promote, Name: m.Name, Since: m.Since, Node: m.Node}, nil)
 	}
+}
+
+// hasCaughtUp reports whether a learner has enough of the log to vote.
+//
+// A learner whose disk hangs may lack only a few entries, and its vote could stop the cluster.
+// So it must have written the last change of the members, and what was committed long ago.
+func (r *Replica) hasCaughtUp(pr *tracker.Progress) bool {
+	replicates := pr.State == tracker.StateReplicate
+	keepsWriting := pr.Match >= max(r.roster.Index, r.changes.older)
+	isClose := r.changes.isClose(pr.Match, r.commit, r.ticks, r.cfg.ElectionTicks)
+	return replicates && keepsWriting && isClose
 }
 
 // applyChange applies an entry that changes the members. asker is the call at this

@@ -251,7 +251,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.proposals.refused = false
 	r.watchDisk(given, done)
 	r.agreeOnFormat()
-	if r.leads() || !r.pausesElection() && !r.disk.hangs && r.mayLead() { // without a disk or a mandate it must not campaign
+	if r.leads() || r.countsTowardsElection() {
 		r.raw.Tick()
 	}
 	r.refresh()

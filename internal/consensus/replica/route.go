@@ -7,6 +7,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
+	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -26,7 +27,7 @@ func (r *Replica) Submit(c *Call) {
 // route gives a call that is not proposed to the part that takes it further.
 func (r *Replica) route(c *Call) {
 	switch {
-	case c.Change != nil && c.Change.Term != 0 && (c.Change.Term != r.term || !r.leads()):
+	case c.Change != nil && r.outlivedItsLeader(c.Change):
 		r.answer(c, Reply{Failure: notNow("the leader has changed")})
 	case r.leads():
 		r.enqueue(c)
@@ -43,6 +44,14 @@ func (r *Replica) route(c *Call) {
 	default:
 		r.forwards.add(c)
 	}
+}
+
+// outlivedItsLeader reports whether this member has decided on a request in a leadership that has
+// ended since. Such a request must not go on: the next leader may decide otherwise.
+func (r *Replica) outlivedItsLeader(req *membership.Request) bool {
+	tiedToTerm := req.Term != 0
+	leadsThatTerm := req.Term == r.term && r.leads()
+	return tiedToTerm && !leadsThatTerm
 }
 
 // enqueue is route on a leader.

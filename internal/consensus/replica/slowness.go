@@ -70,11 +70,14 @@ func (r *Replica) skipsTick() bool {
 	}
 	r.watchOwnDelay()
 	length := r.cfg.Tick + r.Allowance()/time.Duration(r.cfg.ElectionTicks)
-	if s.credit += r.cfg.Tick; s.credit >= length {
+	s.credit += r.cfg.Tick
+	if s.credit >= length {
 		s.credit = (s.credit - length) % r.cfg.Tick
 		return false
 	}
-	if s.skipped++; s.skipped%heartbeatTicks(r.cfg.ElectionTicks) == 0 && r.lead != 0 {
+	s.skipped++
+	heartbeatIsDue := s.skipped%heartbeatTicks(r.cfg.ElectionTicks) == 0
+	if heartbeatIsDue && r.lead != 0 {
 		for _, m := range r.pulse.standing.Load().heartbeats(r.cfg.Self) {
 			r.send(m)
 		}
@@ -86,7 +89,9 @@ func (r *Replica) skipsTick() bool {
 func (r *Replica) watchOwnDelay() {
 	s, voters := &r.slowness, r.conf.GetVoters()
 	unfit := voters
-	if s.own >= runqueue.Busy && r.leads() && !r.leader.handingOver && r.now.After(s.nextHandOver) {
+	isBusyLeader := s.own >= runqueue.Busy && r.leads()
+	mayHandOver := !r.leader.handingOver && r.now.After(s.nextHandOver)
+	if isBusyLeader && mayHandOver {
 		unfit = slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool {
 			return s.peers[id].delay < min(s.own/2, runqueue.Busy) && r.links.reaches(id, r.ticks)
 		})
@@ -110,7 +115,8 @@ const delayVersion = 1
 // raft uses neither field there, and older builds ignore them.
 func carriesDelay(m *raftpb.Message) bool {
 	t := m.GetType()
-	return (t == raftpb.MsgHeartbeatResp || t == raftpb.MsgVoteResp || t == raftpb.MsgPreVoteResp) && !m.GetReject() && m.GetFrom() != m.GetTo()
+	answersHeartbeatOrVote := t == raftpb.MsgHeartbeatResp || t == raftpb.MsgVoteResp || t == raftpb.MsgPreVoteResp
+	return answersHeartbeatOrVote && !m.GetReject() && m.GetFrom() != m.GetTo()
 }
 
 // tellDelay adds this member's delay to its answers, if it needs an allowance.
@@ -137,10 +143,14 @@ func (r *Replica) noteDelay(m *raftpb.Message) {
 //     here, at most two delays apart unless the leader is much slower. Such a leader can lose
 //     to an idle member that has not heard of its delay yet, as it would by a hand-over.
 func (r *Replica) heedPreVote(m *raftpb.Message) {
-	if m.GetType() != raftpb.MsgPreVote || m.GetTerm() <= r.term || r.role != raft.StateFollower || r.Allowance() == 0 {
+	asksForNewTerm := m.GetType() == raftpb.MsgPreVote && m.GetTerm() > r.term
+	if !asksForNewTerm || r.role != raft.StateFollower || r.Allowance() == 0 {
 		return
 	}
-	if s := &r.slowness; m.GetFrom() == r.lead || r.now.Sub(s.leaderHeard) > r.plainTimeout()+2*s.own {
+	s := &r.slowness
+	leaderAsks := m.GetFrom() == r.lead
+	missesLeader := r.now.Sub(s.leaderHeard) > r.plainTimeout()+2*s.own
+	if leaderAsks || missesLeader {
 		_ = r.raw.ForgetLeader() // never fails on a follower
 		r.refresh()
 	}

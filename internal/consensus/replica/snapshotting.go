@@ -27,10 +27,14 @@ var ErrCorruptSnapshot = errors.New("the local snapshot cannot be read back")
 // be no majority for another entry.
 func (r *Replica) startSnapshot() {
 	s, p := &r.snapshots, &r.snapshots.policy
-	if s.taking || r.applied <= snapshot.FirstIndex || r.applied < p.replay || p.pause > 0 || r.disk.hangs {
+	stateIsReady := r.applied > snapshot.FirstIndex && r.applied >= p.replay // neither empty, nor still replaying the log
+	failedLately := p.pause > 0
+	mayWrite := !s.taking && !failedLately && !r.disk.hangs
+	if !stateIsReady || !mayWrite {
 		return
 	}
-	if !p.due() && !r.log.wanted || len(s.arriving) > 0 {
+	isNeeded := p.due() || r.log.wanted
+	if !isNeeded || len(s.arriving) > 0 {
 		return
 	}
 	r.log.wanted = false
@@ -136,7 +140,7 @@ func (r *Replica) SnapshotSent(to uint64, err error) {
 // majority may not need that peer. But it answers no read, and only a leader can help it.
 func (r *Replica) watchOwnSnapshots() {
 	s, patience := &r.snapshots, int(TransferPatience/r.cfg.Tick)
-	if !r.leader.serving() || r.leader.handingOver || !r.failsAPeer(patience) {
+	if !r.leader.servesAndStays() || !r.failsAPeer(patience) {
 		s.withheld = 0
 		return
 	}
@@ -160,14 +164,22 @@ func (r *Replica) watchOwnSnapshots() {
 func (r *Replica) failsAPeer(patience int) (fails bool) {
 	s := &r.snapshots
 	r.raw.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		if !r.links.active(id, r.ticks) || pr.State != tracker.StateSnapshot && !r.log.lacks(pr.Next) {
+		if !r.links.active(id, r.ticks) || !r.needsSnapshot(&pr) {
 			return
 		}
 		t, underWay := s.sending[id]
 		hasNone := !underWay && r.log.withholds(r.log.snapshot().GetIndex())
-		fails = fails || hasNone || t.stuck(patience) || s.unreadable[id] >= maxFailures
+		cannotRead := s.unreadable[id] >= maxFailures
+		if hasNone || t.stuck(patience) || cannotRead {
+			fails = true
+		}
 	})
 	return fails
+}
+
+// needsSnapshot reports whether a peer is being sent a snapshot, or needs entries that are cut off.
+func (r *Replica) needsSnapshot(pr *tracker.Progress) bool {
+	return pr.State == tracker.StateSnapshot || r.log.lacks(pr.Next)
 }
 
 // ReportSnapshot tells raft how a transfer ended. raft sends that peer nothing until then.
@@ -186,7 +198,9 @@ func (r *Replica) OfferSnapshot(m *raftpb.Message, state *fsm.Loaded) {
 	step := r.Step
 	// A late snapshot that brings nothing would only delay an election. A candidate has all committed entries.
 	bringsNews := m.GetSnapshot().GetMetadata().GetIndex() > r.commit
-	if m.GetTerm() < r.term && bringsNews && !r.leads() && r.role != raft.StateCandidate {
+	isLate := m.GetTerm() < r.term
+	isLeaderOrCandidate := r.leads() || r.role == raft.StateCandidate
+	if isLate && bringsNews && !isLeaderOrCandidate {
 		step = r.stepLate
 	}
 	if err := step(m); err != nil {

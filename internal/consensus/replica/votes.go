@@ -117,6 +117,15 @@ func (r *Replica) noteOwnVote(m *raftpb.Message) {
 // Its election timeout must not run yet: the voters need that time for their own writes.
 func (r *Replica) waitsToAsk() bool { return r.role == raft.StateCandidate && r.askedTerm < r.term }
 
+// countsTowardsElection takes a tick of a member that does not lead, and reports whether raft may
+// count it. Without a disk or a mandate a member must not campaign, so its election timeout stands still.
+func (r *Replica) countsTowardsElection() bool {
+	if r.pausesElection() { // first, because it must see each tick
+		return false
+	}
+	return !r.disk.hangs && r.mayLead()
+}
+
 // pausesElection takes a tick, and reports whether it must not count towards the election timeout.
 // Otherwise slow disks would break off every election. A candidate gives the voters as long as
 // its own write has taken, up to a limit. A voter waits for its write: nobody can win before that.

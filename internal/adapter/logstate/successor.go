@@ -122,7 +122,8 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 // The lead covers a clock that is wrong by up to a day. It is not added to the token if the
 // clock will do: then a later recovery, from any older state, is above this one.
 func tokenFloor(now, wall, token int64) (floor int64, clockIsBehind bool) {
-	if floor = max(now, wall) + tokenLead; floor > token {
+	floor = max(now, wall) + tokenLead
+	if floor > token {
 		return floor, now < wall
 	}
 	return token + tokenLead, true

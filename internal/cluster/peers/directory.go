@@ -49,8 +49,14 @@ func (d *directory) noteStart(old *directory, ready bool) {
 // member that was only replaced keeps its address in the log, although it may have moved.
 func (d *directory) addedSinceStart(m *membership.Member) bool {
 	was := d.atStart.Find(m.Name)
-	// A roster from a peer has addresses for all members, also for those that were never added.
-	return was == nil || was.Address != m.Address && (was.Node != m.Node || m.Node == 0)
+	if was == nil {
+		return true
+	}
+	// A new address alone does not show it: a roster from a peer has addresses for all members,
+	// also for those that were never added.
+	hasNewAddress := was.Address != m.Address
+	isSameNode := m.Node != 0 && was.Node == m.Node
+	return hasNewAddress && !isSameNode
 }
 
 // cameBackUnseen reports whether a name was added again while this member was down or not
@@ -149,7 +155,9 @@ func (p *Peers) Address(name string) (string, error) {
 		}
 	}
 	d, configured := p.directory.Load(), p.cfg.Boot.InitialCluster[name]
-	if m := d.roster.Find(name); m != nil && m.Address != "" && (configured == "" || d.addedSinceStart(m) || p.cameBackUnseen(m)) {
+	m := d.roster.Find(name)
+	rosterHasAddress := m != nil && m.Address != ""
+	if rosterHasAddress && p.prefersRoster(d, m, configured) {
 		if m.Since > snapshot.FirstIndex {
 			return m.Address, nil
 		}
@@ -165,6 +173,11 @@ func (p *Peers) Address(name string) (string, error) {
 		return addr, nil
 	}
 	return "", fmt.Errorf("no address of member %q is known: InitialCluster does not name it", name)
+}
+
+// prefersRoster reports whether the configured address of a member is missing, or older than the roster's.
+func (p *Peers) prefersRoster(d *directory, m *membership.Member, configured string) bool {
+	return configured == "" || d.addedSinceStart(m) || p.cameBackUnseen(m)
 }
 
 // addresses are where all members are reached, as far as this one knows.

@@ -374,7 +374,7 @@ func (p *Peers) reply(theirs *startup.Hello) (startup.Hello, error) {
 	mine := p.bootstrap.Hello(theirs.Name, startup.Asks) // answer says the purpose
 	answer, refused := mine.Answer(theirs)
 	loading = loading || p.bootstrap.Loading() || p.judgesByOldMembers(&mine, refused)
-	if loading || theirs.CarriesData() && refused == nil && !p.loop.IsRunning() {
+	if loading || p.wouldSendDataTooEarly(theirs, refused) {
 		refused = errNotStarted
 		answer.Refusal = &startup.Refusal{Text: refused.Error()}
 		return answer, refused
@@ -410,6 +410,11 @@ func (p *Peers) reply(theirs *startup.Hello) (startup.Hello, error) {
 	return answer, refused
 }
 
+// wouldSendDataTooEarly reports whether a peer that is not refused would send data before the loop runs to take it.
+func (p *Peers) wouldSendDataTooEarly(theirs *startup.Hello, refused error) bool {
+	return theirs.CarriesData() && refused == nil && !p.loop.IsRunning()
+}
+
 // lookForPlace catches up before a follower calls a newcomer a stranger: the leader may have
 // made its place already. Strangers can cause this, so only one hello waits at a time.
 // If this member cannot tell, it returns a refusal that blames nobody.
@@ -423,8 +428,14 @@ func (p *Peers) lookForPlace(theirs *startup.Hello) error {
 // mayLackPlace reports whether a hello fits a newcomer of this cluster, whose name this follower does not know.
 func (p *Peers) mayLackPlace(theirs *startup.Hello) bool {
 	known, boot := p.directory.Load().roster, p.cfg.Boot
-	fits := theirs.Members == nil && theirs.ClusterName == boot.ClusterName && theirs.Target == boot.Name
-	return fits && known.Find(theirs.Name) == nil && known.Voters() > 0 && !p.loop.Leader().Leads
+	isNewcomer := theirs.Members == nil
+	meansThisMember := theirs.ClusterName == boot.ClusterName && theirs.Target == boot.Name
+	if !isNewcomer || !meansThisMember {
+		return false
+	}
+	lacksName := known.Find(theirs.Name) == nil
+	rosterIsFromLog := known.Voters() > 0 // a peer does not tell who votes
+	return lacksName && rosterIsFromLog && !p.loop.Leader().Leads
 }
 
 // askPause bounds how often strangers can make a follower ask. The leader asks all members each time.
@@ -538,7 +549,9 @@ func (p *Peers) frameOf(b []byte, theirs *startup.Hello, from, self uint64) (fra
 	if err != nil {
 		return f, err
 	}
-	if len(f.Messages) > 0 && !theirs.Frames || len(f.Forwards) > 0 && !theirs.CarriesCalls() {
+	hasStrayMessages := len(f.Messages) > 0 && !theirs.Frames
+	hasStrayCalls := len(f.Forwards) > 0 && !theirs.CarriesCalls()
+	if hasStrayMessages || hasStrayCalls {
 		return f, fmt.Errorf("%w: raft's messages and calls on one stream", codec.ErrMalformed)
 	}
 	for _, m := range f.Messages {

@@ -32,7 +32,9 @@ type inboundStream struct {
 func (in *inbound) add(session uint64, stream Stream, carries replica.Cargo, announce func()) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if carries.Raft && session < in.lastRaft || carries.Calls && in.callsMoved(session) {
+	outdatedForRaft := carries.Raft && session < in.lastRaft
+	outdatedForCalls := carries.Calls && in.callsMoved(session)
+	if outdatedForRaft || outdatedForCalls {
 		return false
 	}
 	if in.streams == nil {
@@ -61,7 +63,9 @@ func (in *inbound) remove(session uint64) {
 	ended := in.streams[session].carries
 	delete(in.streams, session)
 	for number, s := range in.streams {
-		if number < session && (ended.Raft && s.carries.Raft || ended.Calls && s.carries.Calls) {
+		bothCarryRaft := ended.Raft && s.carries.Raft
+		bothCarryCalls := ended.Calls && s.carries.Calls
+		if number < session && (bothCarryRaft || bothCarryCalls) {
 			earlier = append(earlier, s)
 		}
 	}

@@ -131,9 +131,11 @@ func (a *Bootstrap) toldMembers(theirs *Hello, old *membership.Roster) *membersh
 
 // isOfPeer reports whether a hello is of a member of this member's cluster that knows this member.
 func isOfPeer(id *storage.Identity, theirs *Hello) bool {
-	m, known := theirs.Members[theirs.Name]
-	return theirs.ClusterName == id.ClusterName && theirs.ClusterID == id.ClusterID &&
-		known && m.Incarnation == theirs.Incarnation && theirs.Members[id.Name] == id.Members[id.Name]
+	sameCluster := theirs.ClusterName == id.ClusterName && theirs.ClusterID == id.ClusterID
+	m, listed := theirs.Members[theirs.Name]
+	listsOwnDisk := listed && m.Incarnation == theirs.Incarnation
+	knowsThisMember := theirs.Members[id.Name] == id.Members[id.Name]
+	return sameCluster && listsOwnDisk && knowsThisMember
 }
 
 // NoteAddresses keeps the addresses that a peer tells. Those that this member was told at its
@@ -318,7 +320,8 @@ func (a *Bootstrap) round(ctx context.Context, ask askFunc) error {
 		case err != nil && !isServedBy(&mine, &theirs):
 			missing = append(missing, name)
 		case hasPlaceAt(&mine, &theirs):
-			if outdated = checkWayBack(&mine, &theirs); outdated == nil {
+			outdated = checkWayBack(&mine, &theirs)
+			if outdated == nil {
 				return a.Join(mine, &theirs)
 			}
 		default:
@@ -366,8 +369,9 @@ func areMajority(refusals []*Refusal, names int) bool {
 // isServedBy reports whether a peer has started in this member's cluster, and knows this
 // member. That counts even if the handshake failed, because the peer has replaced another.
 func isServedBy(id *storage.Identity, theirs *Hello) bool {
-	return theirs.Started && id.ClusterID != 0 && theirs.ClusterID == id.ClusterID &&
-		theirs.Members[id.Name].Incarnation == id.Incarnation
+	sameCluster := id.ClusterID != 0 && theirs.ClusterID == id.ClusterID
+	knowsThisDisk := theirs.Members[id.Name].Incarnation == id.Incarnation
+	return theirs.Started && sameCluster && knowsThisDisk
 }
 
 // isVoid reports whether the first start can never end, because a disk was lost during it.

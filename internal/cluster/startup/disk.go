@@ -65,7 +65,12 @@ func Open(cfg *Config) (*Bootstrap, *Recovered, error) {
 // once, and no other member leaves its first term before it is Started.
 func (r *Recovered) wasSplit() bool {
 	id := r.Identity
-	return id != nil && !id.Started && (len(id.Members) == 1 || r.Hard.GetTerm() > 1)
+	if id == nil || id.Started {
+		return false
+	}
+	isClusterOfOne := len(id.Members) == 1
+	hasLeftFirstTerm := r.Hard.GetTerm() > 1
+	return isClusterOfOne || hasLeftFirstTerm
 }
 
 // Recovered is what a storage holds, with what it says of the members.
@@ -171,7 +176,7 @@ func recall(cfg *Config, found storage.Recovered) (Recovered, error) {
 // Log returns the log in memory with which a member starts. If the member got its
 // cluster after the storage was read, r becomes what the storage holds now.
 func (r *Recovered) Log(id storage.Identity) (*raft.MemoryStorage, error) {
-	if r.Identity == nil || !r.Identity.Started && (r.Snapshot == nil || id.Joined || r.Identity.ClusterID != id.ClusterID) {
+	if r.predatesCluster(&id) {
 		*r = begin(id)
 	}
 	if r.Snapshot == nil {
@@ -182,6 +187,20 @@ func (r *Recovered) Log(id storage.Identity) (*raft.MemoryStorage, error) {
 		return nil, fmt.Errorf("load log: %w", err)
 	}
 	return log, nil
+}
+
+// predatesCluster reports whether r was read before the member got the cluster that id names.
+func (r *Recovered) predatesCluster(id *storage.Identity) bool {
+	switch {
+	case r.Identity == nil: // the storage was empty
+		return true
+	case r.Identity.Started: // a started member stays in its cluster for good
+		return false
+	}
+	hadNoCluster := r.Snapshot == nil
+	hasJoinedSince := id.Joined // a member is Started from the moment it joins
+	hasAnotherCluster := r.Identity.ClusterID != id.ClusterID
+	return hadNoCluster || hasJoinedSince || hasAnotherCluster
 }
 
 // fill brings a log that is still empty to where the storage is.

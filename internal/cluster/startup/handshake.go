@@ -207,11 +207,13 @@ func (h *Hello) verifyMembers(theirs *Hello) error {
 		return h.verifyForeign(theirs)
 	}
 	us, them := h.verifyUs(theirs), h.verifyThem(theirs)
-	switch removed := errors.Is(them, errPeerRemoved); {
-	case us != nil && (!removed || !errors.Is(us, ErrRefused)):
+	// A removed peer must hear of its removal, even if it is also refused for not knowing this member.
+	removalComesFirst := errors.Is(them, errPeerRemoved) && errors.Is(us, ErrRefused)
+	switch {
+	case us != nil && !removalComesFirst:
 		return us
 	case them != nil:
-		return them // that it was removed one must hear also who does not know this member
+		return them
 	}
 	if h.Members == nil && theirs.Members == nil && !slices.Equal(h.Initial, theirs.Initial) {
 		return Refused("%s was given the initial members %v, this member %v: give all members the same InitialCluster", theirs.Name, theirs.Initial, h.Initial)
@@ -243,7 +245,9 @@ func (h *Hello) verifyForeign(theirs *Hello) error {
 // Then h has no other member, and other knows h's name with another disk.
 func (h *Hello) isSplitFrom(other *Hello) bool {
 	was, known := other.Members[h.Name]
-	return h.isLoneFounder() && other.MembersAt > snapshot.FirstIndex && known && was.Incarnation != h.Incarnation
+	knowsAnotherDisk := known && was.Incarnation != h.Incarnation
+	hasChangedMembers := other.MembersAt > snapshot.FirstIndex
+	return h.isLoneFounder() && hasChangedMembers && knowsAnotherDisk
 }
 
 // isLoneFounder reports whether h has made its cluster, and is its only member that has come.
@@ -259,16 +263,19 @@ func (h *Hello) isLoneFounder() bool {
 // verifyUs looks at what a peer knows of this member.
 func (h *Hello) verifyUs(theirs *Hello) error {
 	m, known := theirs.Members[h.Name]
+	isNew, peerIsNew := h.Members == nil, theirs.Members == nil // new means without a cluster
+	knowsThisDisk := known && m.Incarnation == h.Incarnation
+	knownAtSameIndex := known && theirs.MembersAt == h.MembersAt // so neither has missed a replacement
 	switch {
-	case theirs.Members == nil || known && m.Incarnation == h.Incarnation:
+	case peerIsNew || knowsThisDisk:
 		return nil
-	case h.Members == nil && !known:
+	case isNew && !known:
 		return Refused("%s knows no member %q, only %v: add it there first", theirs.Name, h.Name, membership.Names(theirs.Members))
-	case h.Members == nil && m.Incarnation == 0:
+	case isNew && m.Incarnation == 0:
 		return nil // it keeps a place for this member
-	case h.Members == nil && !theirs.Started:
+	case isNew && !theirs.Started:
 		return Refused("%s", anotherDirectory(h.Name))
-	case h.Members == nil || known && theirs.MembersAt == h.MembersAt:
+	case isNew || knownAtSameIndex:
 		return fmt.Errorf("%w: %s has recorded a different data directory for member %q; %s",
 			membership.ErrDiskLost, theirs.Name, h.Name, diskLostRemedy(h.Name))
 	case theirs.MembersAt > h.MembersAt:
@@ -280,16 +287,19 @@ func (h *Hello) verifyUs(theirs *Hello) error {
 // verifyThem looks at what this member knows of a peer.
 func (h *Hello) verifyThem(theirs *Hello) error {
 	m, known := h.Members[theirs.Name]
+	isNew, peerIsNew := h.Members == nil, theirs.Members == nil // new means without a cluster
+	knowsTheirDisk := known && m.Incarnation == theirs.Incarnation
+	knownAtSameIndex := known && theirs.MembersAt == h.MembersAt // so neither has missed a replacement
 	switch {
-	case h.Members == nil || known && m.Incarnation == theirs.Incarnation:
+	case isNew || knowsTheirDisk:
 		return nil
-	case theirs.Members == nil && !known:
+	case peerIsNew && !known:
 		return h.Unknown(theirs)
-	case theirs.Members == nil && m.Incarnation == 0:
+	case peerIsNew && m.Incarnation == 0:
 		return fmt.Errorf("%w: member %q has not joined yet", ErrVacant, theirs.Name)
-	case theirs.Members == nil && !h.Started:
+	case peerIsNew && !h.Started:
 		return Refused("%s", anotherDirectory(theirs.Name))
-	case theirs.Members == nil || known && theirs.MembersAt == h.MembersAt:
+	case peerIsNew || knownAtSameIndex:
 		return fmt.Errorf("%w: member %q runs on a different data directory than this cluster has recorded", ErrPeerDiskLost, theirs.Name)
 	case h.MembersAt > theirs.MembersAt:
 		return fmt.Errorf("%w: the member %q of this data directory was removed or replaced", errPeerRemoved, theirs.Name)

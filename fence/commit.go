@@ -79,8 +79,24 @@ func (c call) leftRunBehind(ctx context.Context, tx *transaction) bool {
 	tx.close()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lookBehindTimeout)
 	defer cancel()
-	left, _ := c.peek(ctx, c.sql.count, c.name, c.aside) // an outage must not make a job give up
+	left, _ := c.countCommittedAside(ctx) // an outage must not make a job give up
 	return left > 0
+}
+
+// countCommittedAside counts the rows of claimRun that have committed. MySQL may keep a transaction open after
+// the driver has closed its connection, and a connection at READ UNCOMMITTED would see that one's row.
+func (c call) countCommittedAside(ctx context.Context) (left int64, _ error) {
+	if c.dialect != MySQL {
+		return c.peek(ctx, c.sql.count, c.name, c.aside)
+	}
+	tx, err := c.begin(ctx, sql.LevelReadCommitted, func(tx *transaction) (err error) {
+		left, err = askOn(ctx, tx)(c.sql.count, c.name, c.aside)
+		return err
+	})
+	if err == nil {
+		tx.close()
+	}
+	return left, err
 }
 
 // partlyCommitted makes package schedule give up on the due time. Each retry would commit the same part again.

@@ -141,6 +141,41 @@ func checkContextEndsAfterEarlyCommit(t *testing.T, s *shop) {
 	s.wantRows("orders", 1)
 }
 
+// checkContextEndsWithDirtyReads cancels a statement that waits for a lock. The server keeps its transaction
+// open, so another connection at READ UNCOMMITTED sees the same rows as after an early commit.
+func checkContextEndsWithDirtyReads(t *testing.T, s *shop) {
+	s.needs(fence.MySQL)
+	pool := connect(t, s.driver, s.source)
+	pool.SetMaxOpenConns(2)
+	var conns [2]*sql.Conn
+	for i := range conns {
+		var err error
+		conns[i], err = pool.Conn(s.ctx)
+		must(t, err)
+		_, err = conns[i].ExecContext(s.ctx, "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED")
+		must(t, err)
+	}
+	must(t, errors.Join(conns[0].Close(), conns[1].Close()))
+
+	s.await("SELECT 1 - (" + s.lockWaits() + ")") // MySQL's count is cached
+	s.freeze(s.DB, "other", 1)
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	result := s.background(func() error {
+		_, err := s.newDB(pool).Once(ctx, "a", 1, monday, func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, "DELETE FROM orders")
+			return err
+		})
+		return err
+	})
+	s.await(s.lockWaits())
+	cancel()
+	err := result()
+	if wantErr(t, err, context.Canceled); errors.Is(err, fence.ErrTxEnded) || isPermanent(err) {
+		t.Errorf("nothing has committed, but the error is: %v", err)
+	}
+}
+
 // checkDeadlockInMySQL pays three accounts, and is the victim of a deadlock at the second.
 func checkDeadlockInMySQL(t *testing.T, s *shop) {
 	s.needs(fence.MySQL)

@@ -45,6 +45,7 @@ var checks = []struct {
 	{"rollout", checkRollout, false},
 	{"rejectReadOnly", checkRejectReadOnly, false},
 	{"deadline after a commit", checkContextEndsAfterEarlyCommit, false},
+	{"deadline with dirty reads", checkContextEndsWithDirtyReads, false},
 	{"ended early", checkEndedEarly, false},
 	{"ignored failure", checkIgnoredFailure, false},
 	{"DDL in MySQL", checkDDLInMySQL, false},

@@ -75,7 +75,9 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 	}
 	c.aside = -2 - rand.Int64N(math.MaxInt64) // random, because an early commit leaves its row behind
 	var tx *transaction
-	passes := func(err error) bool { return !errors.Is(err, ErrStale) && (err == errTokenGone || isTransient(err)) }
+	passes := func(err error) bool {
+		return !errors.Is(err, ErrStale) && (err == errTokenGone || err == errScriptRefused || isTransient(err))
+	}
 	err = retry(ctx, passes, func() (err error) {
 		tx, err = c.open(ctx)
 		return err
@@ -182,7 +184,7 @@ func (c call) verify(ask asker) error {
 // admit prepares the transaction for the work.
 func (c call) admit(ctx context.Context, tx *transaction) error {
 	if c.dialect == PostgreSQL {
-		if admitted, err := c.admitScript().run(ctx, tx); err != nil || admitted {
+		if admitted, err := c.runScript(ctx, tx, c.admitScript()); err != nil || admitted {
 			return err
 		}
 		return c.holdAndClaim(ctx, tx) // finds out why

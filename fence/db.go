@@ -26,9 +26,10 @@ type DB struct {
 	and     []string // further names to check
 	invalid error    // of the arguments of NewDB
 
-	waiters   *waiters
-	variables *atomic.Pointer[[]string] // see variableNames
-	committed *recentTokens             // nil unless openWithOneScript needs it
+	waiters        *waiters
+	variables      *atomic.Pointer[[]string] // see variableNames
+	refusesScripts *atomic.Bool              // see runScript
+	committed      *recentTokens             // nil unless openWithOneScript needs it
 }
 
 // NewDB returns a DB that uses the connections of db. It does not contact the database.
@@ -36,6 +37,7 @@ type DB struct {
 func NewDB(db *sql.DB, dialect Dialect, opts ...Option) *DB {
 	d := &DB{pool: db, dialect: dialect, options: options{table: defaultTable, idle: defaultIdleTimeout}}
 	d.waiters, d.variables = newWaiters(), new(atomic.Pointer[[]string])
+	d.refusesScripts = new(atomic.Bool)
 	for _, opt := range opts {
 		opt(&d.options)
 	}

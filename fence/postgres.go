@@ -3,7 +3,9 @@ package fence
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -95,15 +97,38 @@ func (p *postgres) statements() statements {
 // A script is several statements that PostgreSQL runs in one round trip. It can have no parameters,
 // and its only result is the number of rows of the last statement. The others have no rows.
 type script struct {
-	text string
-	rows int64 // if it has succeeded
+	before []string
+	text   string // the last statement
+	rows   int64  // if it has succeeded
 }
 
-func (s script) after(statement string) script { return script{statement + "; " + s.text, s.rows} }
+func (s script) after(statements ...string) script {
+	s.before = slices.Concat(statements, s.before)
+	return s
+}
 
-func (s script) run(ctx context.Context, r runner) (succeeded bool, _ error) {
-	rows, err := affected(r.ExecContext(ctx, s.text))
-	return err == nil && rows == s.rows, err
+var errScriptRefused = errors.New("the driver has prepared a script")
+
+// runScript sends the statements one by one once the server has refused a script. It does that
+// if the script is prepared, as by a driver's wrapper that does not pass on ExecContext.
+func (c call) runScript(ctx context.Context, r runner, s script) (succeeded bool, _ error) {
+	together := !c.refusesScripts.Load()
+	calls := append(slices.Clip(s.before), s.text)
+	if together {
+		calls = []string{strings.Join(calls, "; ")}
+	}
+	var rows int64
+	for _, text := range calls {
+		result, err := r.ExecContext(ctx, text)
+		if together && hasState(err, "42601") {
+			c.refusesScripts.Store(true)
+			return false, errScriptRefused
+		}
+		if rows, err = affected(result, err); err != nil {
+			return false, err
+		}
+	}
+	return rows == s.rows, nil
 }
 
 // literal is the expression for a name in a script. It has only hexadecimal digits of the name, which need
@@ -155,11 +180,11 @@ func (c call) admitScript() script {
 	}
 	with := `WITH missing AS (INSERT INTO ` + p.tokens + ` (name, token) VALUES (` + strings.Join(names, `, 0), (`) + `, 0) ON CONFLICT DO NOTHING) `
 	current := `FROM ` + p.tokens + ` WHERE name IN (` + strings.Join(names, `, `) + `) AND token = ` + strconv.FormatInt(c.token, 10)
-	s := script{with + `SELECT ` + current, int64(len(names))}
+	s := script{text: with + `SELECT ` + current, rows: int64(len(names))}
 	if c.due != nil {
 		s = c.recordScript(with, current, s.rows)
 	}
-	return s.after(strings.Join(steps, "; "))
+	return s.after(steps...)
 }
 
 // recordScript inserts the run if the clause from has that many rows.

@@ -30,7 +30,7 @@ func (c call) openWithOneScript(ctx context.Context) (*transaction, error) {
 	default:
 		return nil, errBusy
 	}
-	tx, err := c.begin(ctx, c.isolation, func(tx *transaction) error { return busyUnless(first.run(ctx, tx)) })
+	tx, err := c.begin(ctx, c.isolation, func(tx *transaction) error { return busyUnless(c.runScript(ctx, tx, first)) })
 	if err != nil && ctx.Err() == nil { // the long way gets past conflicts and dead connections, and reports the rest
 		return nil, errBusy
 	}
@@ -96,9 +96,12 @@ func (c call) offerPostgres(ctx context.Context) (stored bool, err error) {
 	if stored, err := c.check(c.peek(ctx, c.sql.offer, c.name, c.token)); err != nil || stored {
 		return stored, err
 	}
+	if c.refusesScripts.Load() { // the next two statements must share a transaction
+		return false, nil
+	}
 	// The connection's own level may be higher. At SERIALIZABLE, the write would abort the work of other names.
 	raise := c.sql.postgres.raiseScript([]string{c.name}, c.token)
-	return raise.after(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED`).run(ctx, c.pool)
+	return c.runScript(ctx, c.pool, raise.after(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED`))
 }
 
 func busyUnless(succeeded bool, err error) error {

@@ -2,13 +2,17 @@ package sqlrow_test
 
 import (
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"flag"
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
@@ -67,6 +71,32 @@ func TestPgBouncer(t *testing.T) {
 			}
 		})
 	}
+}
+
+// preparing wraps a driver as an older tracing library would: it passes on no ExecContext, so each statement is prepared.
+type preparing struct{ driver.Driver }
+
+func (p preparing) Open(source string) (driver.Conn, error) {
+	conn, err := p.Driver.Open(source)
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		driver.Conn
+		driver.ConnBeginTx
+	}{conn, conn.(driver.ConnBeginTx)}, nil
+}
+
+var registerPreparing = sync.OnceFunc(func() { sql.Register("preparing", preparing{stdlib.GetDefaultDriver()}) })
+
+func TestDriverThatPreparesEachStatement(t *testing.T) {
+	t.Parallel()
+	registerPreparing()
+	database{dialect: fence.PostgreSQL, driver: "preparing", source: startPostgreSQL(t)}.inBothModes(t, func(t *testing.T, d database) {
+		for name, check := range map[string]func(*testing.T, *shop){"parallel": checkParallel, "once": checkOnceInParallel, "ended early": checkEndedEarly} {
+			t.Run(name, func(t *testing.T) { check(t, d.open(t)) })
+		}
+	})
 }
 
 // startGalera returns two nodes.

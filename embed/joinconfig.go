@@ -92,7 +92,7 @@ func (c *Config) validateWithoutJoin(fault func(field, format string, args ...an
 		fault("ArbiterGrace", "needs Arbiter")
 	}
 	if c.Arbiter != nil {
-		fault("Arbiter", "replaces InitialCluster and Standalone (RAFTLOCK_STANDALONE): set only one of them")
+		fault("Arbiter", "replaces InitialCluster and Standalone: remove those, and unset RAFTLOCK_STANDALONE and RAFTLOCK_INITIAL_CLUSTER")
 	}
 }
 

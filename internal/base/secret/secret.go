@@ -76,7 +76,7 @@ func Parse(text string) (*Keyring, error) {
 		authorities = append(authorities, ca)
 	}
 	if len(authorities) == 0 {
-		return nil, errors.New("the secret is empty: generate one with `raftlock secret`")
+		return nil, errors.New("the secret is empty: give that of your cluster (docs/guides/security.md), or generate one for a new cluster with `raftlock secret`")
 	}
 	k := new(Keyring)
 	k.current.Store(&authorities)

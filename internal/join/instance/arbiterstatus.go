@@ -88,7 +88,11 @@ func (a *arbitration) logChanges() {
 			audit.Info("arbiter", "event", "failing", "mandate_left", left, "error", err)
 		}
 		l.warnedAt = time.Now()
-		a.log.Warn("the arbiter is failing; locks stop when the mandates of all voters have ended", "mandate_left", left, "error", err)
+		if k.KnowsCluster {
+			a.log.Warn("the arbiter is failing; locks stop when the mandates of all voters have ended", "mandate_left", left, "error", err)
+		} else {
+			a.log.Warn("cannot start without the arbiter; this instance keeps trying", "error", err)
+		}
 	case k.arbiter.failure == nil && !l.warnedAt.IsZero():
 		l.warnedAt = time.Time{}
 		audit.Info("arbiter", "event", "working", "mandate_left", left)
@@ -124,7 +128,8 @@ func (a *arbitration) logChanges() {
 // longer. In a rollout, a single writer may have exited just after its renewal.
 func (a *arbitration) cannotReachCluster(k *knowledge) bool {
 	failsForLong := k.arbiter.unreached != nil && time.Since(k.arbiter.unreachedSince) >= 3*a.renewalInterval()
-	return failsForLong && !a.last.hasLeader && a.watch.Unchanged < 2*a.renewalInterval()
+	othersRenew := a.watch.Unchanged < 2*a.renewalInterval() && k.liveWriter() != k.Address
+	return failsForLong && othersRenew && !a.last.hasLeader
 }
 
 // noteLongLeases keeps a leader's findings for its status. An older build's renewal drops the names, which is no overflow.

@@ -74,6 +74,8 @@ func MayTakeOver(read *Record, c Candidate) (TakeoverReason, error) {
 		return WasClosed, nil
 	case intact && c.TrustsPair && read.Pair.Has(c.Alone):
 		return LastOfTwo, nil
+	case isClosed:
+		return "", fmt.Errorf("the cluster was shut down gracefully, and starts again in %v", (wait - c.Unchanged).Round(time.Second))
 	case c.Unchanged >= wait:
 		return Abandoned, nil
 	}

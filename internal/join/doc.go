@@ -1,12 +1,12 @@
 // Package join has no code. The packages below it make a cluster that chooses its own voters, which is
 // what embed runs with an Arbiter or with Join.
 //
-// These decide, with pure functions:
+// These decide, without I/O:
 //
 //	autopilot     which instances vote
 //	bootstrap     whether a new cluster may begin, without an arbiter
 //	liverecovery  whether survivors may go on, when an operator asks
-//	mandate       both of these with an arbiter, and who may lead
+//	mandate       with an arbiter: who may lead, and when a cluster may begin or recover
 //	workcopy      which finished work the arbiter's record keeps
 //	census        what the answers of the instances show
 //
@@ -18,4 +18,7 @@
 //	contacts      who was heard lately, and what the addresses behind Join have said
 //	tunnel        lock calls on their way to the leader
 //	operator      the side of the commands init, recover and backup
+//
+// A seat is an instance's membership, and the roster is the log's list of members. An instance without
+// a seat has the role client. A view is the cluster as its leader has seen it. Founding is the bootstrap of a cluster.
 package join

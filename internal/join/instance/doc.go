@@ -12,8 +12,10 @@
 // asks, protocol.go answers, and hear.go takes both in. The leader changes the roster as package autopilot
 // says (pilot.go). An instance that finds its name there starts a node (seat.go), and leave.go gives the seat up.
 //
-// Such a node never forms a cluster. With an arbiter, only a takeover does: arbiter.go leads to it.
-// Without one, an operator asks for a bootstrap (bootstrap.go) or a live recovery (coordinator.go, survivor.go).
+// A newcomer finds the others behind Join (lookup.go), or at the last writer of the arbiter's record (environment.go).
+//
+// A node never forms a cluster by itself. With an arbiter, a takeover does: arbiter.go leads to it. An operator
+// can ask for a bootstrap (bootstrap.go), or for a live recovery (coordinator.go, survivor.go).
 //
 // One goroutine, run, alone changes the disk and the role. The others share what they learn in knowledge.
 //

@@ -44,7 +44,7 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	for _, s := range in.unheardVoters(k) {
 		urgent[s.Address] = false
 	}
-	if !hasLeader { // DNS may not list it yet
+	if !hasLeader { // This is how a newcomer finds its cluster without Join, or before DNS lists that.
 		urgent[k.liveWriter()] = false
 	}
 	urgent[k.view.Leader] = hasLeader

@@ -1,5 +1,6 @@
-// Package mandate has the rules by which a cluster uses its arbiter. They are pure functions.
-// Package instance observes, and carries the decisions out. mandate.pml checks them with Spin.
+// Package mandate has the rules by which a cluster uses its arbiter. They do no I/O, and read no clock.
+// Package instance observes, and carries the decisions out. A leader obeys its mandate in
+// consensus/replica/mandate.go. mandate.pml checks the rules with Spin.
 //
 // An arbiter is one record that instances change by compare-and-swap. It decides what an operator
 // would decide with init and recover. Each bootstrap or recovery begins a generation of the cluster.
@@ -13,14 +14,14 @@
 //  3. If the record stays unchanged for the grace period, all mandates have ended. Then any instance
 //     may take over. Each lock waits for its recorded TTL, and the tokens start above the record's.
 //     See MayTakeOver and Successor.
-//  4. One of a recorded pair may stop its node, and take over at once. Its log has every committed
-//     entry, and the other one cannot commit without it. See Mark and Pair.
-//  5. The only voter marks the record as closed after it has stopped. The next start need not wait,
-//     except for the locks that were still held. See Closed.
+//  4. One of a recorded pair may stop its node, and take over without the grace period. Its log has
+//     every committed entry, and the other one cannot commit without it. See Mark and Pair.
+//  5. The only voter marks the record as closed after it has stopped. The next start needs no grace
+//     period, and only the locks that were still held wait. See Closed.
 //  6. The record is off while a member does not use it, because that member leads without a mandate.
 //     Nobody takes such a record over. See Mark.
 //
-// Three numbers keep the tokens rising. Generation is the first token of a generation. Tokens is the
+// Three numbers keep the tokens rising. The tokens of a generation begin above Generation. Tokens is the
 // highest that a writer has seen, and the next generation begins above it. Floor lifts a running
 // generation above the tokens of a record that it has replaced.
 //

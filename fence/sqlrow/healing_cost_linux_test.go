@@ -16,7 +16,7 @@ func TestArbiterCost(t *testing.T) {
 		t.Skip("is a measurement: make arbiter-cost")
 	}
 	cfg := newFleetConfig(t)
-	cfg.withoutJoin, cfg.timed = true, false
+	cfg.withoutJoin, cfg.grace, cfg.timed = true, defaultGrace, false
 	runRows(t, cfg, []healingRow{
 		{name: "WAL of PostgreSQL", run: func(f *fleet) {
 			measureCost(f, func() (position int64) {
@@ -48,7 +48,7 @@ func measureCost(f *fleet, logged func() int64) {
 		if jobs > 0 {
 			worker.tell("job " + jobName(0)) // so each write has news
 		}
-		<-time.After(f.grace / 3)
+		<-time.After(10 * time.Second) // for the record to get the jobs
 		before, position, begun := f.stored(), logged(), time.Now()
 		<-time.After(*costFor)
 		after, written, days := f.stored(), logged()-position, time.Since(begun).Hours()/24

@@ -19,9 +19,6 @@ const defaultResignAfter = 4 * time.Second
 func (in *Instance) Leave() {
 	in.leaving.Do(func() {
 		in.leftAt = time.Now()
-		if k := in.currentState(); k.seat != nil && len(k.view.Seats) > 1 {
-			in.log.Info("shutting down; waiting until another instance has this one's vote")
-		}
 		in.update(func(k *knowledge) {
 			k.closing = true
 			if in.cfg.Ephemeral {

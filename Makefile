@@ -18,7 +18,7 @@ TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 COGNITION := 20
 
 # A module of its own, so that nobody depends on its database.
-SQLROW := fence/sqlrow
+STORES := tests/stores
 
 # A module of its own, so that nobody depends on gocron.
 GOCRON := schedule/gocronlock
@@ -35,7 +35,7 @@ SERVICE := examples/service
 TOOLS := tools
 TOOL  := $(GO) tool -modfile=$(TOOLS)/go.mod
 
-MODULES := . $(TOOLS) $(SQLROW) $(GOCRON) $(TUSD) $(STRANGER) $(SERVICE) bench
+MODULES := . $(TOOLS) $(STORES) $(GOCRON) $(TUSD) $(STRANGER) $(SERVICE) bench
 
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
@@ -60,7 +60,7 @@ test: test-modules ## run go test ./..., and the tests of the adapters and examp
 
 .PHONY: test-modules
 test-modules: test-small-modules
-	$(GO) -C $(SQLROW) test -vet=off ./...
+	$(GO) -C $(STORES) test -vet=off ./...
 
 .PHONY: test-small-modules
 test-small-modules:
@@ -80,19 +80,19 @@ test-install: ## run the demo from a release archive, and after go install from 
 
 .PHONY: stores
 stores: ## test fence.DB and its guides on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
-	$(GO) -C $(SQLROW) test -vet=off -timeout 20m . -servers
+	$(GO) -C $(STORES) test -vet=off -timeout 20m . -servers
 
 .PHONY: stores-galera
 stores-galera: ## test fence.DB on two Galera nodes (needs Debian's mariadb-server, galera-4 and rsync)
-	$(GO) -C $(SQLROW) test -vet=off -run '^TestGalera$$' . -servers -galera
+	$(GO) -C $(STORES) test -vet=off -run '^TestGalera$$' . -servers -galera
 
 .PHONY: stores-mysql
 stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its mysqld)
-	$(GO) -C $(SQLROW) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
+	$(GO) -C $(STORES) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
 
 .PHONY: arbiter-table
 arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 6 minutes; ARGS=flags)
-	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
 
 .PHONY: one-call-table
 one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 9 minutes)
@@ -101,7 +101,7 @@ one-call-table: ## the same and more, with embed.Run, no setting and a network n
 
 .PHONY: arbiter-cost
 arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 6 minutes)
-	$(GO) -C $(SQLROW) test -vet=off -count=1 -v -timeout 30m -run '^TestArbiterCost$$' . -servers -arbiter.cost 1m
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestArbiterCost$$' . -servers -arbiter.cost 1m
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll this version out over a release with an arbiter and one without, and back (Linux, PostgreSQL, 8 minutes)
@@ -239,8 +239,8 @@ explore: ## measure how testcluster.Explore finds planted bugs, and run the corr
 
 .PHONY: explore-stores
 explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bug, FIX_SEEDS=300 for each fix; two hours)
-	$(GO) -C $(SQLROW) test -v -count=1 -cpu 1 -timeout 6h -run '^TestExplore' . -servers -explore.runs $(or $(RUNS),20) -explore.seeds $(or $(FIX_SEEDS),300)
-	$(GO) -C $(SQLROW) test -run '^$$' -bench '^BenchmarkExplore$$' -benchtime 1x . -explore.seeds 30
+	$(GO) -C $(STORES) test -v -count=1 -cpu 1 -timeout 6h -run '^TestExplore' . -servers -explore.runs $(or $(RUNS),20) -explore.seeds $(or $(FIX_SEEDS),300)
+	$(GO) -C $(STORES) test -run '^$$' -bench '^BenchmarkExplore$$' -benchtime 1x . -explore.seeds 30
 
 # bench is a module of its own, so that nobody depends on the systems that it measures.
 .PHONY: compare

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// The tests with databases are in the module fence/sqlrow, which has the drivers.
+// The tests with databases are in the module tests/stores, which has the drivers.
 
 func TestSQLRefusesBadArguments(t *testing.T) {
 	db := &sql.DB{}

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// The tests that need a database driver are in the module sqlrow.
+// The tests that need a database driver are in the module tests/stores.
 
 func TestSchemaIsThatOfTheFixture(t *testing.T) {
 	for _, dialect := range []fence.Dialect{fence.PostgreSQL, fence.MySQL, fence.SQLite} {

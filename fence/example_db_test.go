@@ -12,7 +12,7 @@ import (
 )
 
 // openInvoices opens a database for the examples. They need a SQL driver, which this module does not
-// depend on, so go test only compiles them here. The module sqlrow runs them.
+// depend on, so go test only compiles them here. The module tests/stores runs them.
 func openInvoices() *sql.DB {
 	db, err := sql.Open("sqlite", ":memory:") // import _ "modernc.org/sqlite"
 	if err != nil {

@@ -7,17 +7,17 @@ cd "$(dirname "$0")/.."
 
 from=${1:?name the older commit}
 shift
-service=fence/sqlrow/internal/service
 old=$(mktemp -d)
 trap 'rm -rf "$old"' EXIT
 git archive "$from" | tar -x -C "$old"
-rm -rf "${old:?}/$service"
-cp -R "$service" "$old/$service"
-rm "$old/$service/run.go"
+service=$old/fence/sqlrow/internal/service # where the releases have the module with the SQL drivers
+rm -rf "$service"
+cp -R tests/stores/internal/service "$service"
+rm "$service/run.go"
 test=TestArbiterUpgrade
 if [ ! -d "$old/arbiter" ]; then
-	rm "$old/$service/arbiter.go"
+	rm "$service/arbiter.go"
 	test=TestArbiterRollout
 fi
-"$GO" -C "$old/$service" build -o "$old/service"
-"$GO" -C fence/sqlrow test -vet=off -count=1 -v -timeout 20m -run "^$test\$" . -servers -arbiter.old "$old/service" "$@"
+"$GO" -C "$service" build -o "$old/service"
+"$GO" -C tests/stores test -vet=off -count=1 -v -timeout 20m -run "^$test\$" . -servers -arbiter.old "$old/service" "$@"

@@ -10,7 +10,7 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// The tests of CheckLocks that need a database are in fence/sqlrow.
+// The tests of CheckLocks that need a database are in tests/stores.
 
 type nestFunc func(ctx context.Context, locks client.Client, outer, inner string) error
 

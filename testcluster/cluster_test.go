@@ -117,16 +117,24 @@ func BenchmarkNew(b *testing.B) {
 func TestLinksNoMoreThanItNeeds(t *testing.T) {
 	needed := slices.Concat(depsOf(t, "../client", ".."), []string{
 		"github.com/raftlock/raftlock/access",
-		"github.com/raftlock/raftlock/internal/join/instance",    // for Deploy
-		"github.com/raftlock/raftlock/internal/adapter/logstate", // likewise
-		"github.com/raftlock/raftlock/internal/join/operator",    // likewise
-		"github.com/raftlock/raftlock/internal/join/protocol",    // likewise
-		"github.com/raftlock/raftlock/internal/join/tunnel",      // likewise
-		"github.com/raftlock/raftlock/internal/join/autopilot",   // likewise
-		"github.com/raftlock/raftlock/arbiter",                   // likewise
-		"github.com/raftlock/raftlock/fence",                     // for arbiter; both use only the standard library
-		"github.com/raftlock/raftlock/internal/jobrecord",        // for RequireReleased
-		"github.com/raftlock/raftlock/internal/grouprecord",      // for guard
+		"github.com/raftlock/raftlock/internal/join/instance",     // for Deploy
+		"github.com/raftlock/raftlock/internal/adapter/logstate",  // likewise
+		"github.com/raftlock/raftlock/internal/join/operator",     // likewise
+		"github.com/raftlock/raftlock/internal/join/protocol",     // likewise
+		"github.com/raftlock/raftlock/internal/join/tunnel",       // likewise
+		"github.com/raftlock/raftlock/internal/join/autopilot",    // likewise
+		"github.com/raftlock/raftlock/internal/join/bootstrap",    // likewise
+		"github.com/raftlock/raftlock/internal/join/census",       // likewise
+		"github.com/raftlock/raftlock/internal/join/contacts",     // likewise
+		"github.com/raftlock/raftlock/internal/join/links",        // likewise
+		"github.com/raftlock/raftlock/internal/join/liverecovery", // likewise
+		"github.com/raftlock/raftlock/internal/join/mandate",      // likewise
+		"github.com/raftlock/raftlock/internal/join/workcopy",     // likewise
+		"github.com/raftlock/raftlock/internal/base/statustext",   // likewise
+		"github.com/raftlock/raftlock/arbiter",                    // likewise
+		"github.com/raftlock/raftlock/fence",                      // for arbiter; both use only the standard library
+		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased
+		"github.com/raftlock/raftlock/internal/grouprecord",       // for guard
 		"github.com/raftlock/raftlock/internal/base/connlimit",
 		"github.com/raftlock/raftlock/internal/serve/guard",
 		"github.com/raftlock/raftlock/testcluster",

@@ -53,12 +53,6 @@ type arbiterState struct {
 	recovered int64
 }
 
-// arbiterLog is what the log has said about the arbiter.
-type arbiterLog struct {
-	warnedAt, leftOutAt, overflowAt, unreachedAt time.Time
-	mandated, off                                bool
-}
-
 func (a *arbitration) noteOutcome(err error) {
 	if err != nil {
 		err = errors.New(statustext.ArbiterFails + input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
@@ -77,51 +71,6 @@ func (in *Instance) arbiterFailure(k *knowledge) error {
 		return nil
 	}
 	return k.arbiter.failure
-}
-
-func (a *arbitration) logChanges() {
-	k, l := a.currentState(), &a.logged
-	audit, left := a.cfg.Audit.With("instance", a.Name()), a.mandateLeft(&k).Round(time.Second)
-	switch err := a.arbiterFailure(&k); {
-	case err != nil && time.Since(l.warnedAt) >= min(warnInterval, a.grace()/3):
-		if l.warnedAt.IsZero() {
-			audit.Info("arbiter", "event", "failing", "mandate_left", left, "error", err)
-		}
-		l.warnedAt = time.Now()
-		if k.KnowsCluster {
-			a.log.Warn("the arbiter is failing; locks stop when the mandates of all voters have ended", "mandate_left", left, "error", err)
-		} else {
-			a.log.Warn("cannot start without the arbiter; this instance keeps trying", "error", err)
-		}
-	case k.arbiter.failure == nil && !l.warnedAt.IsZero():
-		l.warnedAt = time.Time{}
-		audit.Info("arbiter", "event", "working", "mandate_left", left)
-	}
-	if mandated := a.mandateLeft(&k) > 0; mandated != l.mandated {
-		if l.mandated = mandated; !mandated && k.seat != nil && k.seat == k.arbiter.mandateOf {
-			audit.Info("arbiter", "event", "mandate ended")
-		}
-	}
-	if a.cannotReachCluster(&k) && time.Since(l.unreachedAt) >= warnInterval {
-		l.unreachedAt = time.Now()
-		a.log.Warn("cannot reach the cluster", "reason", k.arbiter.unreached)
-	}
-	r := k.arbiter.known
-	if r == nil || !a.last.isLeader {
-		return
-	}
-	if r.Off != l.off {
-		l.off = r.Off
-		audit.Info("arbiter", "event", map[bool]string{true: "off", false: "on"}[r.Off])
-	}
-	if r.Work.LeftOut > 0 && time.Since(l.leftOutAt) >= 10*warnInterval {
-		l.leftOutAt = time.Now()
-		a.log.Warn("the arbiter has no room for all records of finished work; that work may repeat if all instances are lost", "left_out", r.Work.LeftOut)
-	}
-	if k.arbiter.overflow > 0 && time.Since(l.overflowAt) >= 10*warnInterval {
-		l.overflowAt = time.Now()
-		a.log.Warn("too many locks have a long TTL to record them by name; a takeover would pause all locks", "limit", fsm.MaxNamedLeases, "pause", k.arbiter.overflow)
-	}
 }
 
 // cannotReachCluster reports whether the record is still renewed, although no writer has answered for

@@ -1,0 +1,73 @@
+package instance
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+)
+
+// arbiterLog is what the log has said about the arbiter.
+type arbiterLog struct {
+	warnedAt, leftOutAt, overflowAt, unreachedAt time.Time
+	mandated, off                                bool
+}
+
+func (a *arbitration) logChanges() {
+	k, audit := a.currentState(), a.cfg.Audit.With("instance", a.Name())
+	a.logFailure(&k, audit)
+	a.logOwnState(&k, audit)
+	if r := k.arbiter.known; r != nil && a.last.isLeader {
+		a.logRecord(r, k.arbiter.overflow, audit)
+	}
+}
+
+func (a *arbitration) logFailure(k *knowledge, audit *slog.Logger) {
+	l, left := &a.logged, a.mandateLeft(k).Round(time.Second)
+	switch err := a.arbiterFailure(k); {
+	case err != nil && time.Since(l.warnedAt) >= min(warnInterval, a.grace()/3):
+		if l.warnedAt.IsZero() {
+			audit.Info("arbiter", "event", "failing", "mandate_left", left, "error", err)
+		}
+		l.warnedAt = time.Now()
+		if k.KnowsCluster {
+			a.log.Warn("the arbiter is failing; locks stop when the mandates of all voters have ended", "mandate_left", left, "error", err)
+		} else {
+			a.log.Warn("cannot start without the arbiter; this instance keeps trying", "error", err)
+		}
+	case k.arbiter.failure == nil && !l.warnedAt.IsZero():
+		l.warnedAt = time.Time{}
+		audit.Info("arbiter", "event", "working", "mandate_left", left)
+	}
+}
+
+func (a *arbitration) logOwnState(k *knowledge, audit *slog.Logger) {
+	l := &a.logged
+	if mandated := a.mandateLeft(k) > 0; mandated != l.mandated {
+		if l.mandated = mandated; !mandated && k.seat != nil && k.seat == k.arbiter.mandateOf {
+			audit.Info("arbiter", "event", "mandate ended")
+		}
+	}
+	if a.cannotReachCluster(k) && time.Since(l.unreachedAt) >= warnInterval {
+		l.unreachedAt = time.Now()
+		a.log.Warn("cannot reach the cluster", "reason", k.arbiter.unreached)
+	}
+}
+
+// logRecord is for the leader alone.
+func (a *arbitration) logRecord(r *mandate.Record, overflow time.Duration, audit *slog.Logger) {
+	l := &a.logged
+	if r.Off != l.off {
+		l.off = r.Off
+		audit.Info("arbiter", "event", map[bool]string{true: "off", false: "on"}[r.Off])
+	}
+	if r.Work.LeftOut > 0 && time.Since(l.leftOutAt) >= 10*warnInterval {
+		l.leftOutAt = time.Now()
+		a.log.Warn("the arbiter has no room for all records of finished work; that work may repeat if all instances are lost", "left_out", r.Work.LeftOut)
+	}
+	if overflow > 0 && time.Since(l.overflowAt) >= 10*warnInterval {
+		l.overflowAt = time.Now()
+		a.log.Warn("too many locks have a long TTL to record them by name; a takeover would pause all locks", "limit", fsm.MaxNamedLeases, "pause", overflow)
+	}
+}

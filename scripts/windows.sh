@@ -58,4 +58,6 @@ printf '{"Replace": {"%s": "%s"}}' "$goroot/src/testing/wine.go" "$work/wine.go"
 # Some tests run go list, so they get a go.exe with this machine's sources.
 windows_go="'WINEPATH=Z:$work' 'GOROOT=Z:$goroot' 'GOMODCACHE=Z:$("$GO" env GOMODCACHE)' GOPATH= GOCACHE="
 cd "$root"
-"$GO" test -vet=off -overlay "$work/overlay.json" -exec "env $windows_go wine" "${@:-./...}"
+# That go.exe has no compiler, so this machine's go compiles the program of the README for Windows.
+"$GO" -C examples/service/smallest build -o /dev/null .
+"$GO" test -vet=off -skip '^TestReadmeProgramCompiles$' -overlay "$work/overlay.json" -exec "env $windows_go wine" "${@:-./...}"

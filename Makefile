@@ -248,9 +248,9 @@ compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/ref
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
 .PHONY: diskless
-diskless: ## measure with an arbiter and data in memory, beside Redis without persistence (Linux, 6 minutes; ARGS=flags)
-	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 7 \
-		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile $(ARGS)
+diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)
+	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 5 \
+		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile,hashicorp,etcd $(ARGS)
 
 .PHONY: requests
 requests: ## measure whole requests on PostgreSQL, beside advisory locks and a table of leases (Linux, 7 minutes; ARGS=flags)

@@ -235,16 +235,30 @@ func TestUnreadableRecordIsNeverTakenOver(t *testing.T) {
 	})
 }
 
+// slowDatabase takes a while for each write.
+type slowDatabase struct {
+	arbitertest.Memory
+	delay time.Duration
+}
+
+func (d *slowDatabase) Swap(ctx context.Context, version string, record []byte) error {
+	time.Sleep(d.delay)
+	return d.Memory.Swap(ctx, version, record)
+}
+
+// With slow writes, all instances decide before any has written its record.
 func TestInstancesWithDifferentRecordsFormOneCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, "a", "b", "c", "d")
-		var all []*Instance
-		for _, host := range []string{"a", "b", "c", "d"} {
-			all = append(all, s.start(host, func(c *Config) { c.Arbiter, c.Ephemeral = new(arbitertest.Memory), true }))
-		}
-		time.Sleep(30 * time.Second)
-		s.areApart(all)
-	})
+	for _, delay := range []time.Duration{0, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, "a", "b", "c", "d")
+			var all []*Instance
+			for _, host := range []string{"a", "b", "c", "d"} {
+				all = append(all, s.start(host, func(c *Config) { c.Arbiter, c.Ephemeral = &slowDatabase{delay: delay}, true }))
+			}
+			time.Sleep(30 * time.Second)
+			s.areApart(all)
+		})
+	}
 }
 
 func TestTwoDumpsAreNoRenewal(t *testing.T) {

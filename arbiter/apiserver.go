@@ -71,7 +71,9 @@ func pathFromEnv(variable string) string {
 		return path
 	}
 	path = strings.TrimSpace(path)
-	if last := len(path) - 1; last > 0 && path[0] == path[last] && (path[0] == '"' || path[0] == '\'') {
+	last := len(path) - 1
+	opensWithQuote := last > 0 && (path[0] == '"' || path[0] == '\'')
+	if opensWithQuote && path[last] == path[0] {
 		return strings.TrimSpace(path[1:last])
 	}
 	return path

@@ -356,7 +356,10 @@ func (c *Config) setDefaults() {
 		c.Audit = c.Logger.With("log", "audit")
 	}
 	c.Logger = logname.With(c.Logger, c.Name) // after Audit, whose records have a fixed format
-	c.Ephemeral = c.Ephemeral || c.Arbiter != nil && (len(c.Join) > 0 || c.findsPeersByRecord())
+	discoversPeers := len(c.Join) > 0 || c.findsPeersByRecord()
+	if c.Arbiter != nil && discoversPeers {
+		c.Ephemeral = true
+	}
 	if c.findsPeersByRecord() {
 		return
 	}

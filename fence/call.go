@@ -76,7 +76,8 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 	c.aside = -2 - rand.Int64N(math.MaxInt64) // random, because an early commit leaves its row behind
 	var tx *transaction
 	passes := func(err error) bool {
-		return !errors.Is(err, ErrStale) && (err == errTokenGone || err == errScriptRefused || isTransient(err))
+		needsAnotherAttempt := err == errTokenGone || err == errScriptRefused || isTransient(err)
+		return needsAnotherAttempt && !errors.Is(err, ErrStale)
 	}
 	err = retry(ctx, passes, func() (err error) {
 		tx, err = c.open(ctx)

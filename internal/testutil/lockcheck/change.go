@@ -26,7 +26,9 @@ func (args arguments) changes(text tokens) []change {
 		c := change{table: text.at(1).text}
 		where := args.conditions(text.clause("where", "returning", "order", "limit"))
 		c.assign(text.clause("set", "where", "from", "returning"), where, nil, args)
-		c.vague = c.vague || text.has("from", "join", "limit") || len(where.others) > 0 && c.key.where() == ""
+		joinsOrLimits := text.has("from", "join", "limit")
+		filtersWithoutKey := len(where.others) > 0 && c.key.where() == ""
+		c.vague = c.vague || joinsOrLimits || filtersWithoutKey
 		return []change{c}
 	case text[0].is("insert") && !text.has("ignore", "nothing", "replace"):
 		return args.inserts(text)
@@ -120,7 +122,9 @@ func (c *change) compare(terms []tokens, changed []string) {
 // isProposed recognizes the value that an upsert would have inserted.
 func isProposed(expression tokens) bool {
 	first := expression.at(0)
-	return len(expression) == 1 && slices.Contains([]string{"excluded", "new"}, first.qualifier) || len(expression) == 2 && first.is("values")
+	isColumnOfNewRow := len(expression) == 1 && slices.Contains([]string{"excluded", "new"}, first.qualifier)
+	isCallOfValues := len(expression) == 2 && first.is("values")
+	return isColumnOfNewRow || isCallOfValues
 }
 
 // isBookkeeping recognizes a column such as updated_at, which an ORM sets in every statement.

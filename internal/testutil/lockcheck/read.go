@@ -25,7 +25,9 @@ type read struct {
 func (r *read) precedes(table string, by Caller, tx *transaction) bool {
 	sameTx := tx != nil && r.tx == tx
 	sameHold := slices.ContainsFunc(r.by.Own, func(g *Grant) bool { return slices.Contains(by.Own, g) })
-	return slices.Contains(r.tables, table) && (sameTx || sameHold || by.Now.Sub(r.by.Now) <= recentRead)
+	isRecent := by.Now.Sub(r.by.Now) <= recentRead
+	sameWork := sameTx || sameHold || isRecent
+	return sameWork && slices.Contains(r.tables, table)
 }
 
 // use reports whether this is the first write to a subject since the read. A later one does not depend on it.

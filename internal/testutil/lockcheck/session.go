@@ -201,7 +201,9 @@ func (s *Session) updates(c change, by Caller) (writes []*write) {
 	}
 	for _, column := range c.overwritten {
 		r := s.lastRead(c.table, by, func(r *read) bool {
-			return (r.found || c.upsert) && r.reads(column) && !r.where.equal.contradict(c.key)
+			hasRowToWrite := r.found || c.upsert
+			mayBeSameRow := !r.where.equal.contradict(c.key)
+			return hasRowToWrite && mayBeSameRow && r.reads(column)
 		})
 		if r == nil || !r.use(subject(column)) || c.conditional {
 			continue
@@ -226,7 +228,8 @@ func (s *Session) inserts(c change, by Caller) []*write {
 	}
 	subject := fmt.Sprintf("the rows of %s%s are read, and then one is added,", c.table, r.where.equal.where())
 	sameTx := s.tx != nil && r.tx == s.tx
-	if !r.use(subject) || sameTx && (s.tx.isolation == Serializable || r.locksRows()) {
+	databaseProtects := sameTx && (s.tx.isolation == Serializable || r.locksRows())
+	if !r.use(subject) || databaseProtects {
 		return nil
 	}
 	w := &write{kind: insert, table: c.table, subject: subject, by: by, read: r}

@@ -18,9 +18,11 @@ const tableName = "raftlock_arbiter"
 type statements struct {
 	dialect fence.Dialect
 	schema  string
-	load    string // (name) returns whether the server is read-only, the version and the record
+	load    string // (name) returns whether the server is read-only, two NULLs, the version and the record
 	insert  string // (version, record, name)
 	update  string // (version, record, name, old version)
+
+	loadWithPrimary []string // like load, with each of identityColumns for the NULLs
 }
 
 // statementsOf returns the statements for a table, whose name may have a schema.
@@ -33,33 +35,42 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 		// With synchronous_commit off, a crash would undo a write that was acknowledged.
 		durable = `set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true) IS NOT NULL`
 	)
+	var s statements
+	var readOnly, name string
 	switch dialect {
 	case fence.PostgreSQL:
-		return statements{
+		readOnly, name = `current_setting('transaction_read_only') = 'on'`, `$1`
+		s = statements{
 			dialect: dialect,
 			schema:  create + ` (name TEXT COLLATE "C" PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
-			load:    `SELECT current_setting('transaction_read_only') = 'on'` + row + `$1`,
 			insert:  insert + `SELECT $1::text, $2::text, $3::text WHERE ` + durable + ` ON CONFLICT DO NOTHING`,
 			update:  `UPDATE ` + table + ` SET version = $1, record = $2 WHERE name = $3 AND version = $4 AND ` + durable,
-		}, nil
+		}
 	case fence.MySQL:
-		return statements{
+		readOnly, name = `concat(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only`, `?`
+		s = statements{
 			dialect: dialect,
 			schema:  create + ` (name VARBINARY(256) PRIMARY KEY, version VARBINARY(64) NOT NULL, record MEDIUMBLOB NOT NULL) ENGINE = InnoDB`,
-			load:    `SELECT concat(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only` + row + `?`,
 			insert:  insert + `VALUES (?, ?, ?)`, // IGNORE would also hide other errors
 			update:  update,
-		}, nil
+		}
 	case fence.SQLite:
-		return statements{
+		readOnly, name = `sqlite_version() IS NULL`, `?` // fails in the other dialects
+		s = statements{
 			dialect: dialect,
 			schema:  create + ` (name TEXT PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
-			load:    `SELECT sqlite_version() IS NULL` + row + `?`, // fails in the other dialects
 			insert:  insert + `VALUES (?, ?, ?) ON CONFLICT DO NOTHING`,
 			update:  update,
-		}, nil
+		}
+	default:
+		return s, fmt.Errorf("arbiter: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
 	}
-	return statements{}, fmt.Errorf("arbiter: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
+	load := func(identity string) string { return `SELECT ` + readOnly + ` AS r, ` + identity + row + name }
+	s.load = load(`NULL AS p, NULL AS t`)
+	for _, columns := range identityColumns(dialect) {
+		s.loadWithPrimary = append(s.loadWithPrimary, load(columns))
+	}
+	return s, nil
 }
 
 // detectDialect asks the server, because a driver may be wrapped, or registered under any name.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"time"
 )
 
 const recordAnnotation = "raftlock/record"
@@ -43,6 +44,7 @@ type lease struct {
 	}
 	Spec   struct{ HolderIdentity string }
 	object map[string]any
+	readAt time.Time // by the API server's clock
 }
 
 // version is "" without a record. The hash tells versions apart that a restore of etcd has repeated.
@@ -66,11 +68,21 @@ func (s *leaseStore) Validate() error {
 }
 
 func (s *leaseStore) Load(ctx context.Context) ([]byte, string, error) {
+	record, version, _, err := s.LoadFromPrimary(ctx)
+	return record, version, err
+}
+
+// LoadFromPrimary reports one primary for ever, because etcd loses no write when its leader changes.
+func (s *leaseStore) LoadFromPrimary(ctx context.Context) ([]byte, string, Primary, error) {
 	l, err := s.get(ctx)
-	if err != nil || l.version() == "" {
-		return nil, "", err
+	if err != nil {
+		return nil, "", Primary{}, err
 	}
-	return []byte(l.Metadata.Annotations[recordAnnotation]), l.version(), nil
+	from := Primary{ID: "lease", Time: l.readAt}
+	if l.version() == "" {
+		return nil, "", from, nil
+	}
+	return []byte(l.Metadata.Annotations[recordAnnotation]), l.version(), from, nil
 }
 
 // Swap writes with PUT even to create the Lease, because a Role with resourceNames cannot allow POST.
@@ -123,6 +135,7 @@ func (s *leaseStore) get(ctx context.Context) (*lease, error) {
 	if l.version() == "" && l.Spec.HolderIdentity != "" {
 		return nil, fmt.Errorf("%v belongs to another program, and is held by %.100q: give the arbiter another name", s, l.Spec.HolderIdentity)
 	}
+	l.readAt = answer.date
 	return l, nil
 }
 

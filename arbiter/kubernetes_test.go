@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
@@ -51,6 +52,22 @@ func TestKubernetesConforms(t *testing.T) {
 			Delete: func() error { api.SetLease("null"); return nil },
 		}
 	})
+}
+
+func TestLeaseHasOnePrimaryAndTheClockOfTheAPIServer(t *testing.T) {
+	api, store := inPod(t)
+	for date, want := range map[string]time.Time{"Sat, 03 Feb 2001 04:05:06 GMT": time.Date(2001, 2, 3, 4, 5, 6, 0, time.UTC), "soon": {}} {
+		api.Intercept(func(w http.ResponseWriter, _ *http.Request) bool {
+			w.Header().Set("Date", date)
+			return false
+		})
+		_, _, from, err := store.(arbiter.PrimaryStore).LoadFromPrimary(t.Context())
+		must(t, err)
+		if from.ID != "lease" || !from.Time.Equal(want) {
+			t.Errorf("with the date %q, the primary is %+v", date, from)
+		}
+		write(t, store, date)
+	}
 }
 
 func TestKubernetesNamesItsLease(t *testing.T) {

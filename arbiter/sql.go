@@ -70,7 +70,8 @@ type sqlStore struct {
 	location string
 	invalid  error
 
-	sql atomic.Pointer[statements] // set once, by the first call that finds the table's schema
+	sql      atomic.Pointer[statements] // set once, by the first call that finds the table's schema
+	accepted atomic.Int32               // the index in loadWithPrimary of the statement that the server accepts
 }
 
 func newSQLStore(pool pool, name string) *sqlStore {
@@ -108,23 +109,30 @@ func hasInvisibleCharacters(name string) bool {
 }
 
 func (s *sqlStore) Load(ctx context.Context) ([]byte, string, error) {
-	var record []byte
-	var version sql.NullString
-	err := s.do(ctx, "read", func(ctx context.Context, conn *sql.Conn, stmts *statements) error {
-		var readOnly bool
-		err := conn.QueryRowContext(ctx, stmts.load, s.name).Scan(&readOnly, &version, &record)
-		if err == nil && readOnly {
-			return errReadOnly
-		}
+	r, err := s.load(ctx, func(ctx context.Context, conn *sql.Conn, stmts *statements) (row, error) {
+		return readRow(ctx, conn, stmts.load, s.name)
+	})
+	return r.record, r.version.String, err
+}
+
+func (s *sqlStore) LoadFromPrimary(ctx context.Context) ([]byte, string, Primary, error) {
+	r, err := s.load(ctx, s.readWithPrimary)
+	return r.record, r.version.String, r.from, err
+}
+
+func (s *sqlStore) load(ctx context.Context, read func(context.Context, *sql.Conn, *statements) (row, error)) (row, error) {
+	var r row
+	err := s.do(ctx, "read", func(ctx context.Context, conn *sql.Conn, stmts *statements) (err error) {
+		r, err = read(ctx, conn, stmts)
 		return err
 	})
 	if err != nil {
-		return nil, "", err
+		return row{}, err
 	}
-	if version.Valid && version.String == "" {
-		return nil, "", fmt.Errorf("%v has no version, so raftlock has not written it: delete the row, or use another name", s)
+	if r.version.Valid && r.version.String == "" {
+		return row{}, fmt.Errorf("%v has no version, so raftlock has not written it: delete the row, or use another name", s)
 	}
-	return record, version.String, nil
+	return r, nil
 }
 
 func (s *sqlStore) Swap(ctx context.Context, version string, record []byte) error {

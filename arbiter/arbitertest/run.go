@@ -1,6 +1,7 @@
 package arbitertest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unicode"
 
 	"github.com/raftlock/raftlock/arbiter"
 )
@@ -22,12 +24,15 @@ type Record struct {
 }
 
 // Run checks the contract of [arbiter.Store] in subtests. It calls newRecord once for each.
+// If the store is an [arbiter.PrimaryStore], Run checks that contract too. Its primary must not change meanwhile.
 func Run(t *testing.T, newRecord func(t *testing.T) Record) {
 	t.Helper()
 	for _, c := range checks() {
 		t.Run(c.name, func(t *testing.T) { c.run(t, newRecord(t)) })
 	}
 }
+
+const checkTimeout = 2 * time.Minute
 
 type check struct {
 	name string
@@ -43,6 +48,7 @@ func checks() []check {
 		{"one winner", checkOneWinner},
 		{"ended context", checkEndedContext},
 		{"use after Close", checkUseAfterClose},
+		{"primary", checkPrimary},
 	}
 }
 
@@ -59,7 +65,7 @@ func (c check) run(tb testing.TB, r Record) {
 	if r.Open == nil || r.Delete == nil {
 		tb.Fatal("the Record needs both Open and Delete")
 	}
-	ctx, cancel := context.WithTimeout(tb.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(tb.Context(), checkTimeout)
 	defer cancel()
 	t := &trial{TB: tb, Record: r, ctx: ctx, a: r.Open(), b: r.Open(), versions: map[string]bool{}}
 	defer t.close()
@@ -213,4 +219,45 @@ func checkUseAfterClose(t *trial) {
 	t.close()
 	t.close()
 	t.swap(version, "second")
+}
+
+func checkPrimary(t *trial) {
+	var first *arbiter.Primary
+	check := func(record, version string) {
+		for _, store := range []arbiter.Store{t.a, t.b} {
+			primary, ok := store.(arbiter.PrimaryStore)
+			if !ok {
+				return
+			}
+			from := t.loadFrom(primary, record, version)
+			first = cmp.Or(first, &from)
+			if from.ID != first.ID {
+				t.Fatalf("one server has the IDs %q and %q", first.ID, from.ID)
+			}
+			// The server's clock may differ from ours, but the check ends within its timeout.
+			if passed := from.Time.Sub(first.Time); passed.Abs() > checkTimeout+time.Second {
+				t.Fatalf("the server's clock went from %v to %v", first.Time, from.Time)
+			}
+		}
+	}
+	check("", "")
+	version := t.swap("", "first")
+	check("first", version)
+	t.close()
+	check("second", t.swap(version, "second"))
+}
+
+func (t *trial) loadFrom(store arbiter.PrimaryStore, record, version string) arbiter.Primary {
+	t.Helper()
+	got, gotVersion, from, err := store.LoadFromPrimary(t.ctx)
+	if err != nil {
+		t.Fatalf("LoadFromPrimary: %v", err)
+	}
+	if string(got) != record || (got == nil) != (record == "") || gotVersion != version {
+		t.Fatalf("LoadFromPrimary returned %.60q with version %q, but Load returned %q with version %q", got, gotVersion, record, version)
+	}
+	if len(from.ID) > 64 || strings.ContainsFunc(from.ID, func(r rune) bool { return r > unicode.MaxASCII }) {
+		t.Fatalf("the primary's ID is %.100q, want at most 64 bytes of ASCII", from.ID)
+	}
+	return from
 }

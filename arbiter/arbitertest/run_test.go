@@ -56,6 +56,22 @@ func (b *broken) Load(ctx context.Context) ([]byte, string, error) {
 	return record, version, err
 }
 
+func (b *broken) LoadFromPrimary(ctx context.Context) ([]byte, string, arbiter.Primary, error) {
+	record, version, err := b.Load(ctx)
+	from := arbiter.Primary{ID: "one", Time: time.Now()}
+	switch {
+	case b.fault == "has an ID for each store":
+		from.ID = fmt.Sprintf("%p", b)
+	case b.fault == "has a long ID":
+		from.ID = strings.Repeat("i", 65)
+	case b.fault == "has no time without a record" && record == nil:
+		from.Time = time.Time{}
+	case b.fault == "has other versions with the primary":
+		version += "p"
+	}
+	return record, version, from, err
+}
+
 func (b *broken) Swap(ctx context.Context, version string, record []byte) error {
 	_, current, _ := b.Memory.Load(ctx)
 	switch {
@@ -114,6 +130,10 @@ func TestChecksFailBrokenStores(t *testing.T) {
 		{"takes an error for no record", "ended context", "and no error"},
 		{"calls each error a conflict", "ended context", "although the version was current"},
 		{"stays closed", "use after Close", "closed"},
+		{"has an ID for each store", "primary", "one server has the IDs"},
+		{"has a long ID", "primary", "at most 64 bytes"},
+		{"has no time without a record", "primary", "clock went from"},
+		{"has other versions with the primary", "primary", "but Load returned"},
 	} {
 		t.Run(c.fault, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -1,0 +1,116 @@
+package arbiter
+
+import (
+	"context"
+	"crypto/sha256"
+	"database/sql"
+	"database/sql/driver"
+	"encoding/base64"
+	"errors"
+	"time"
+
+	"github.com/raftlock/raftlock/fence"
+)
+
+// identityColumns returns the ways to ask a server for its identity and its time in microseconds,
+// the best first. They are columns of the read, because a pooler may send another statement to another
+// server. The server builds the text, so it does not depend on the driver or on a session's settings.
+//
+// A server that does not sync its commits can lose some in a crash, so its start time is part of its
+// identity. The same goes for one that cannot tell a restart from a failover.
+func identityColumns(dialect fence.Dialect) []string {
+	switch dialect {
+	case fence.PostgreSQL:
+		const (
+			clock   = `, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint AS t`
+			started = `(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint::text`
+			// The timeline in the control file lags behind a promotion.
+			timeline = `(pg_control_system()).system_identifier::text || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8)`
+		)
+		return []string{
+			timeline + ` || CASE current_setting('fsync') WHEN 'on' THEN '' ELSE '/' || ` + started + ` END AS p` + clock,
+			started + ` AS p` + clock,
+			`NULL AS p` + clock,
+		}
+	case fence.MySQL:
+		const clock = `, unix_timestamp() * 1000000 AS t`
+		// Recovery rolls back a commit that the binary log has lost.
+		const syncs = `@@innodb_flush_log_at_trx_commit = 1 AND (@@sync_binlog = 1 OR NOT @@log_bin)`
+		// Both terms count from the start of the statement, so the difference is exact.
+		started := func(schema string) string {
+			return `(SELECT unix_timestamp() - CAST(variable_value AS SIGNED) FROM ` + schema + `.global_status WHERE variable_name = 'Uptime')`
+		}
+		server := func(id, started string) string {
+			return `concat(` + id + `, '/', @@server_id, '/', IF(` + syncs + `, 0, ` + started + `)) AS p` + clock
+		}
+		return []string{
+			server(`@@server_uuid`, started("performance_schema")), // MySQL
+			server(`@@server_uid`, started("information_schema")),  // MariaDB: a hash of the MAC address and the port
+			server(`@@server_uuid`, `NULL`),
+			`concat(@@hostname, '/', @@server_id, '/', ` + started("information_schema") + `) AS p` + clock,
+			`NULL AS p` + clock,
+		}
+	}
+	return nil
+}
+
+// A row is the result of a read.
+type row struct {
+	version sql.NullString
+	record  []byte
+	from    Primary
+}
+
+// readRow returns errReadOnly if the server is a replica.
+func readRow(ctx context.Context, conn *sql.Conn, statement, name string) (row, error) {
+	var (
+		r        row
+		readOnly bool
+		identity sql.NullString
+		micros   sql.NullInt64
+	)
+	err := conn.QueryRowContext(ctx, statement, name).Scan(&readOnly, &identity, &micros, &r.version, &r.record)
+	if err != nil {
+		return row{}, err
+	}
+	if readOnly {
+		return row{}, errReadOnly
+	}
+	if identity.Valid {
+		sum := sha256.Sum256([]byte(identity.String))
+		r.from.ID = base64.RawURLEncoding.EncodeToString(sum[:12]) // short, because each write carries it
+	}
+	if micros.Valid {
+		r.from.Time = time.UnixMicro(micros.Int64)
+	}
+	return r, nil
+}
+
+// readWithPrimary reads the row with the best statement that the server accepts, and remembers which.
+// Servers refuse with all kinds of errors, so it tells a refusal from a failure by a plain read.
+func (s *sqlStore) readWithPrimary(ctx context.Context, conn *sql.Conn, stmts *statements) (row, error) {
+	if stmts.dialect == fence.SQLite {
+		r, err := readRow(ctx, conn, stmts.load, s.name)
+		r.from = Primary{ID: "sqlite", Time: time.Now()}
+		return r, err
+	}
+	r, failure := readRow(ctx, conn, stmts.loadWithPrimary[s.accepted.Load()], s.name)
+	if failure == nil {
+		return r, nil
+	}
+	s.accepted.Store(0) // the next server may accept more
+	plain, err := readRow(ctx, conn, stmts.load, s.name)
+	if errors.Is(err, sql.ErrConnDone) || errors.Is(err, driver.ErrBadConn) {
+		return row{}, failure // it says why the connection has ended
+	}
+	if err != nil {
+		return row{}, err
+	}
+	for i, statement := range stmts.loadWithPrimary {
+		if r, err := readRow(ctx, conn, statement, s.name); err == nil {
+			s.accepted.Store(int32(i))
+			return r, nil
+		}
+	}
+	return plain, nil
+}

@@ -1,0 +1,146 @@
+package stores_test
+
+import (
+	"database/sql"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/arbiter"
+)
+
+// primaryOf returns the ID that a new store reads. It checks the clock, which is that of this host.
+func primaryOf(t *testing.T, driver, source string) string {
+	t.Helper()
+	store := arbiter.OpenSQL(driver, source, "billing").(arbiter.PrimaryStore)
+	defer func() { must(t, store.(io.Closer).Close()) }() // before the server crashes
+	var ids [2]string // the first read finds the statement, and the second remembers it
+	for i := range ids {
+		before := time.Now().Truncate(time.Second)
+		_, _, from, err := store.LoadFromPrimary(t.Context())
+		must(t, err)
+		if from.Time.Before(before) || from.Time.After(time.Now()) {
+			t.Errorf("a call that began at %v reports the time %v", before, from.Time)
+		}
+		ids[i] = from.ID
+	}
+	wantPrimary(t, "in the next read", ids[0], ids[1], true)
+	return ids[0]
+}
+
+func wantPrimary(t *testing.T, when, before, after string, same bool) {
+	t.Helper()
+	if before == "" || after == "" || (before == after) != same {
+		t.Errorf("%s, the ID goes from %q to %q; want the same: %v", when, before, after, same)
+	}
+}
+
+// serve starts a server, and returns a function that ends it with the signal.
+func (s *server) serve(cmd *exec.Cmd, stop os.Signal, driver, source string) func() {
+	pool := connect(s.t, driver, source)
+	pool.SetMaxIdleConns(0)
+	s.start(cmd, stop, pool.Ping)
+	return func() {
+		must(s.t, cmd.Process.Signal(stop))
+		for limit := time.After(patience); cmd.Process.Signal(syscall.Signal(0)) == nil; {
+			select {
+			case <-limit:
+				s.t.Fatalf("%s does not end", cmd)
+			case <-time.After(10 * time.Millisecond):
+			}
+		}
+	}
+}
+
+func TestPrimaryOfPostgreSQL(t *testing.T) {
+	t.Parallel()
+	const bin = "/usr/lib/postgresql/*/bin/"
+	s := newServer(t)
+	s.run(bin+"initdb", "--no-sync", "--no-locale", "-E", "UTF8", "-A", "trust", "-U", "postgres", "data")
+	source := "user=postgres dbname=postgres sslmode=disable host=" + s.dir
+	app := source + " user=app"
+	start := func(fsync string) (crash func()) {
+		return s.serve(s.command(bin+"postgres", "-D", "data", "--fsync="+fsync, "-h", "", "-k", s.dir), syscall.SIGQUIT, "postgres", source)
+	}
+	admin := func() *sql.DB { return connect(t, "postgres", source) }
+
+	crash := start("off")
+	execAll(t, admin(), "CREATE USER app", "GRANT CREATE ON SCHEMA public TO app")
+	unsynced := primaryOf(t, "pgx", app)
+	crash()
+	crash = start("off")
+	wantPrimary(t, "in a crash without fsync", unsynced, primaryOf(t, "pgx", app), false)
+	crash()
+
+	crash = start("on")
+	first := primaryOf(t, "pgx", app)
+	wantPrimary(t, "for a superuser with lib/pq", first, primaryOf(t, "postgres", source+" timezone=Asia/Tokyo"), true)
+	wantPrimary(t, "with bun", first, primaryOf(t, "pg", "unix://app@postgres"+s.dir+"/.s.PGSQL.5432?sslmode=disable"), true)
+	execAll(t, admin(), "REVOKE EXECUTE ON FUNCTION pg_control_system() FROM PUBLIC")
+	refused := primaryOf(t, "pgx", app)
+	crash()
+	crash = start("on")
+	wantPrimary(t, "in a crash, without the right to ask", refused, primaryOf(t, "pgx", app), false)
+	execAll(t, admin(), "GRANT EXECUTE ON FUNCTION pg_control_system() TO PUBLIC")
+	wantPrimary(t, "in a crash", first, primaryOf(t, "pgx", app), true)
+	crash()
+
+	must(t, os.WriteFile(filepath.Join(s.dir, "data", "standby.signal"), nil, 0o644))
+	start("on")
+	_, _, _, err := closing(t, arbiter.OpenSQL("pgx", app, "billing")).(arbiter.PrimaryStore).LoadFromPrimary(t.Context())
+	wantText(t, err, "connect to the primary")
+	wantValue(t, admin(), "SELECT pg_promote()", "true")
+	wantPrimary(t, "in a promotion", first, primaryOf(t, "pgx", app), false)
+}
+
+func TestPrimaryOfMySQL(t *testing.T) {
+	t.Parallel()
+	t.Run("MariaDB", func(t *testing.T) {
+		s := newServer(t)
+		s.run("/usr/bin/mariadb-install-db", "--no-defaults", "--datadir="+s.dir+"/data", "--force", "--auth-root-authentication-method=normal", "--skip-test-db")
+		checkPrimaryOfMySQL(t, s, "/usr/sbin/mariadbd")
+	})
+	t.Run("MySQL", func(t *testing.T) {
+		if *mysqld == "" {
+			t.Skip("needs Oracle's MySQL: make stores-mysql")
+		}
+		s := newServer(t)
+		s.run(*mysqld, "--no-defaults", "--datadir="+s.dir+"/data", "--initialize-insecure")
+		checkPrimaryOfMySQL(t, s, *mysqld, "--mysqlx=OFF")
+	})
+}
+
+func checkPrimaryOfMySQL(t *testing.T, s *server, program string, args ...string) {
+	root := "root@unix(" + s.dir + "/socket)/"
+	source := root + "shop"
+	args = append([]string{"--no-defaults", "--datadir=" + s.dir + "/data", "--socket=" + s.dir + "/socket", "--skip-networking", "--log-bin=log", "--sync-binlog=1"}, args...)
+	crash := s.serve(s.command(program, args...), syscall.SIGKILL, "mysql", root)
+	admin := connect(t, "mysql", root)
+	admin.SetMaxIdleConns(0)
+	execAll(t, admin, "CREATE DATABASE shop")
+	if !strings.Contains(program, "mariadb") { // the MariaDB of these tests has no system tables
+		execAll(t, admin, "CREATE USER app", "GRANT CREATE, SELECT, INSERT, UPDATE ON shop.* TO app")
+		source = strings.Replace(source, "root", "app", 1)
+	}
+	with := func(setting string) string {
+		execAll(t, admin, "SET GLOBAL "+setting+" = 0")
+		defer execAll(t, admin, "SET GLOBAL "+setting+" = 1")
+		return primaryOf(t, "mysql", source)
+	}
+	first, unflushed, unsynced := primaryOf(t, "mysql", source), with("innodb_flush_log_at_trx_commit"), with("sync_binlog")
+	wantPrimary(t, "with other options of the driver", first, primaryOf(t, "mysql", source+"?interpolateParams=true&parseTime=true&charset=latin1"), true)
+	<-time.After(time.Second) // the start time has whole seconds
+	wantPrimary(t, "after a second without flushes", unflushed, with("innodb_flush_log_at_trx_commit"), true)
+	crash()
+	s.serve(s.command(program, args...), syscall.SIGKILL, "mysql", root)
+	wantPrimary(t, "in a crash", first, primaryOf(t, "mysql", source), true)
+	wantPrimary(t, "in a crash without flushes", unflushed, with("innodb_flush_log_at_trx_commit"), false)
+	wantPrimary(t, "in a crash without a synced binary log", unsynced, with("sync_binlog"), false)
+	execAll(t, admin, "SET GLOBAL server_id = 2")
+	wantPrimary(t, "on a replica at the same address", first, primaryOf(t, "mysql", source), false)
+}

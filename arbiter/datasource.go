@@ -100,6 +100,36 @@ func (d dataSource) isInMemory() bool {
 	return path == "" || path == ":memory:" || options.Get("mode") == "memory" || options.Get("vfs") == "memdb"
 }
 
+var (
+	firstKeyword = regexp.MustCompile(`^\w+\s*=`)
+	keywordPair  = regexp.MustCompile(`\w+\s*=\s*(?:'(?:\\.|[^'\\])*'|(?:\\.|\S)*)|\S+`)
+)
+
+// sorted returns the source with its keywords or options in the order of their names. Of two with
+// one name, a driver takes the first or the last, so those keep their order.
+func (d dataSource) sorted() dataSource {
+	join := func(pairs []string, separator string) dataSource {
+		name := func(pair string) string { return strings.TrimSpace(strings.SplitN(pair, "=", 2)[0]) }
+		slices.SortStableFunc(pairs, func(a, b string) int { return strings.Compare(name(a), name(b)) })
+		return dataSource(strings.Join(pairs, separator))
+	}
+	if firstKeyword.MatchString(string(d)) {
+		return join(keywordPair.FindAllString(string(d), -1), " ")
+	}
+	rest, _ := d.withoutPasswords() // a password may have a question mark
+	address, options, _ := strings.Cut(rest, "?")
+	return dataSource(address) + "?" + join(strings.Split(options, "&"), "&")
+}
+
+// locations returns the location, whatever the order of the source's words, and the one that depends on it.
+func (d dataSource) locations(isSQLite bool, row string) (sorted, verbatim string) {
+	verbatim = d.location(isSQLite, row)
+	if isSQLite { // only the path counts
+		return verbatim, verbatim
+	}
+	return d.sorted().location(false, row), verbatim
+}
+
 // location returns a hash of the database and the row, which a new password does not change.
 func (d dataSource) location(isSQLite bool, row string) string {
 	identity := []string{row}

@@ -89,6 +89,10 @@ func TestLocationIdentifiesDatabaseAndRow(t *testing.T) {
 			{"postgres://db:5432/shop?user=a@b&password=old", "postgres://db:5432/shop?user=a@b&password=new"},
 			{"postgres://db:5432/staging?user=a@b&password=old"},
 			{"host=db password=old dbname=shop", `host=db password='n \'w' dbname=shop`}, {"host=db password=old dbname=staging"},
+			{"host=db options='-c a=b' dbname=shop password=old", "password=new  dbname=shop host=db options='-c a=b'"},
+			{"host=a host=b"}, {"host=b host=a"},
+			{"postgres://db/shop?sslmode=require&password=old&port=1", "postgres://db/shop?port=1&sslmode=require&password=new"},
+			{"app:old@tcp(db)/shop?tls=true&loc=UTC", "app:n?w@tcp(db)/shop?loc=UTC&tls=true"},
 			{"app:old@tcp(db:3306)/shop", "app:n?w@tcp(db:3306)/shop"}, {"app:old@tcp(db:3306)/staging"},
 		},
 		"renamed": {
@@ -168,4 +172,15 @@ func TestCallEndsAlthoughItsLoginHangs(t *testing.T) {
 			t.Errorf("%d late connections stay in use", inUse)
 		}
 	})
+}
+
+// The default data directories of earlier releases are named after this hash.
+func TestFormerLocationStaysTheSame(t *testing.T) {
+	for _, variable := range []string{"PGHOST", "PGPORT", "PGDATABASE", "PGUSER", "PGSERVICE", "PGOPTIONS"} {
+		t.Setenv(variable, "")
+	}
+	store := arbiter.OpenSQL("echo", "host=db password=old dbname=shop", "billing").(interface{ FormerLocation() string })
+	if got := store.FormerLocation(); got != "99ef44cc433f83f8f4dcd85788d5027f" {
+		t.Errorf("it is %s", got)
+	}
 }

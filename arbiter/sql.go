@@ -70,6 +70,8 @@ type sqlStore struct {
 	location string
 	invalid  error
 
+	formerLocation string
+
 	sql      atomic.Pointer[statements] // set once, by the first call that finds the table's schema
 	accepted atomic.Int32               // the index in loadWithPrimary of the statement that the server accepts
 }
@@ -94,6 +96,9 @@ func (s *sqlStore) IsLocal() bool { return s.local }
 // Location returns a hash that identifies the database and the row across restarts, or "" if the
 // store has no data source name.
 func (s *sqlStore) Location() string { return s.location }
+
+// FormerLocation is the Location of earlier releases, which depends on the order of the source's words.
+func (s *sqlStore) FormerLocation() string { return s.formerLocation }
 
 // Warnings returns what package embed logs about the arguments.
 func (s *sqlStore) Warnings() []string {

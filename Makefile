@@ -247,6 +247,10 @@ explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bu
 compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)
 	$(GO) -C bench run . -docs ../docs $(ARGS)
 
+.PHONY: ordinary
+ordinary: ## measure a lock at ordinary rates, beside its bare messages and Redis (Linux, 5 minutes; ARGS=flags)
+	$(GO) -C bench run -exec $(CURDIR)/scripts/own-network.sh ./ordinary $(ARGS)
+
 .PHONY: diskless
 diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)
 	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 5 \

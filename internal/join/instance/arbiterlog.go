@@ -14,11 +14,11 @@ type arbiterLog struct {
 	mandated, off                                bool
 }
 
-func (a *arbitration) logChanges() {
+func (a *arbitration) logChanges(s *mandate.Situation) {
 	k, audit := a.currentState(), a.cfg.Audit.With("instance", a.Name())
 	a.logFailure(&k, audit)
-	a.logOwnState(&k, audit)
-	if r := k.arbiter.known; r != nil && a.last.isLeader {
+	a.logOwnState(&k, s, audit)
+	if r := k.arbiter.known; r != nil && a.machine.State() == mandate.Leader {
 		a.logRecord(r, k.arbiter.overflow, audit)
 	}
 }
@@ -42,16 +42,16 @@ func (a *arbitration) logFailure(k *knowledge, audit *slog.Logger) {
 	}
 }
 
-func (a *arbitration) logOwnState(k *knowledge, audit *slog.Logger) {
+func (a *arbitration) logOwnState(k *knowledge, s *mandate.Situation, audit *slog.Logger) {
 	l := &a.logged
 	if mandated := a.mandateLeft(k) > 0; mandated != l.mandated {
 		if l.mandated = mandated; !mandated && k.seat != nil && k.seat == k.arbiter.mandateOf {
 			audit.Info("arbiter", "event", "mandate ended")
 		}
 	}
-	if a.cannotReachCluster(k) && time.Since(l.unreachedAt) >= warnInterval {
+	if a.machine.CannotReachCluster(s) && time.Since(l.unreachedAt) >= warnInterval {
 		l.unreachedAt = time.Now()
-		a.log.Warn("cannot reach the cluster", "reason", k.arbiter.unreached)
+		a.log.Warn("cannot reach the cluster", "reason", s.Unreached)
 	}
 }
 

@@ -53,13 +53,13 @@ type arbiterState struct {
 	recovered int64
 }
 
-func (a *arbitration) noteOutcome(err error) {
+func (a *arbitration) noteOutcome(begun time.Time, err error) {
 	if err != nil {
 		err = errors.New(statustext.ArbiterFails + input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
 	}
 	a.update(func(k *knowledge) {
 		if k.arbiter.failure == nil {
-			k.arbiter.failingSince = a.visitedAt
+			k.arbiter.failingSince = begun
 		}
 		k.arbiter.failure = err
 	})
@@ -73,12 +73,9 @@ func (in *Instance) arbiterFailure(k *knowledge) error {
 	return k.arbiter.failure
 }
 
-// cannotReachCluster reports whether the record is still renewed, although no writer has answered for
-// longer. In a rollout, a single writer may have exited just after its renewal.
-func (a *arbitration) cannotReachCluster(k *knowledge) bool {
-	failsForLong := k.arbiter.unreached != nil && time.Since(k.arbiter.unreachedSince) >= 3*a.renewalInterval()
-	othersRenew := a.watch.Unchanged < 2*a.renewalInterval() && k.liveWriter() != k.Address
-	return failsForLong && othersRenew && !a.last.hasLeader
+// noteObstacle keeps what a takeover waits for.
+func (a *arbitration) noteObstacle(why error) {
+	a.update(func(k *knowledge) { k.arbiter.obstacle = why })
 }
 
 // noteLongLeases keeps a leader's findings for its status. An older build's renewal drops the names, which is no overflow.

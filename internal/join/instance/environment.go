@@ -49,10 +49,8 @@ func (in *Instance) isUninvited(k *knowledge, from *census.Report) bool {
 
 // liveWriter is the address of the record's last writer, if that is known to use this very database; otherwise "".
 func (k *knowledge) liveWriter() string {
-	if r := k.arbiter.known; r != nil && r.Generation == k.Confirmed {
-		return r.Writer
-	}
-	return ""
+	m := k.memory()
+	return m.LiveWriter()
 }
 
 // noteWriter remembers why the record's writer does not answer.

@@ -65,6 +65,7 @@ type Instance struct {
 
 	// These belong to the goroutine of run.
 	stored      state
+	seats       uint64           // how many it has opened
 	polls       map[string]*poll // by address
 	overdue     *time.Timer      // begins a turn at viewDue
 	pilot       *pilot           // of the last term that it has led

@@ -55,29 +55,22 @@ func (in *Instance) offerStoredSecret(data []byte) {
 
 // takeRecord learns from a record with this cluster's ID, unless that is a copy from another environment. in.mu is held.
 func (in *Instance) takeRecord(k *knowledge, r *mandate.Record) error {
-	last := k.arbiter.lastRead
-	k.arbiter.lastRead = r
-	renewed := r.Renews(last) // nobody renews a copy
-	if renewed {
-		k.Confirmed = max(k.Confirmed, r.Generation)
+	m := k.memory()
+	serves := in.mandateLeft(k) > 0 && k.seat.loop.Leader().Lead != 0
+	err := m.Learn(r, serves)
+	k.arbiter.known, k.arbiter.lastRead, k.Confirmed = m.Known, m.Last, m.Confirmed
+	if err != nil {
+		return err
 	}
-	// While a member has a mandate and a leader, nobody can have taken over from it.
-	stillServes := in.mandateLeft(k) > 0 && k.seat.loop.Leader().Lead != 0
-	if stillServes && r.Generation > k.Confirmed {
-		return &mandate.Foreign{Record: r, Cause: "the record is of a later generation, although this cluster is still serving"}
-	}
-
 	k.Arbiter = r.ID
 	if k.Cluster == 0 {
 		k.HeardOf = r.Cluster // for an operator's recovery
 	}
-	known := k.arbiter.known
-	rolledBack := known.IsAfter(r) && known.Cluster == r.Cluster
-	knownWasACopy := rolledBack && renewed && known.Generation > k.Confirmed
-	if !rolledBack || knownWasACopy {
-		k.arbiter.known = r
-	}
 	return nil
+}
+
+func (k *knowledge) memory() mandate.Memory {
+	return mandate.Memory{Known: k.arbiter.known, Last: k.arbiter.lastRead, Confirmed: k.Confirmed}
 }
 
 // swap writes a record of this instance's own generation. Nobody may change next afterwards.

@@ -50,7 +50,7 @@ func (in *Instance) freshRecord(cluster uint64) mandate.Record {
 }
 
 // renew writes the record, and gives the node its mandate. A member without a quorum gets none: it only restores a deleted record.
-func (a *arbitration) renew(s *seat, version string, next *mandate.Record, at position) error {
+func (a *arbitration) renew(s *seat, version string, next *mandate.Record) error {
 	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
 		next.Began, next.Longest.TTL = manual, next.Longest.TTL.Covering(fsm.Leases{Others: manual.Pause})
 	}
@@ -59,15 +59,10 @@ func (a *arbitration) renew(s *seat, version string, next *mandate.Record, at po
 		return nil // the seat has ended or is stuck, which is no fault of the arbiter
 	}
 	before := a.life.Clock.Mark()
-	if err := a.swap(a.life.Ctx, version, next); err != nil || !at.renews {
+	if err := a.swap(a.life.Ctx, version, next); err != nil || !a.machine.State().Renews() {
 		return err
 	}
-	if at.hasLeader {
-		a.peers, a.peersOf = a.currentState().view.Instances, s
-	}
-	if !at.hasLeader && a.leaderlessSince.IsZero() {
-		a.leaderlessSince = time.Now()
-	}
+	a.machine.Renewed(&mandate.Situation{Now: time.Now(), Instances: a.currentState().view.Instances})
 	kept, err := inTurn(a.Instance, func() (bool, error) { // on disk before the node can lead
 		if a.currentSeat() != s {
 			return false, nil

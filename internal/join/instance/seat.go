@@ -19,7 +19,8 @@ type seat struct {
 	*nodeTransport
 	node    *raftlock.Node
 	locks   *nodebackend.Backend
-	resumed bool // it was on the disk at the start
+	resumed bool   // it was on the disk at the start
+	number  uint64 // counts the seats of this instance, from 1
 }
 
 // serves reports whether calls can go to the node. s may be nil.
@@ -29,7 +30,8 @@ func (s *seat) serves() bool {
 
 // openSeat starts a node on what the disk holds. An empty one asks others for its admission.
 func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) {
-	s, cfg := &seat{nodeTransport: newNodeTransport(in), resumed: resumed}, in.cfg.Node
+	in.seats++
+	s, cfg := &seat{nodeTransport: newNodeTransport(in), resumed: resumed, number: in.seats}, in.cfg.Node
 	cfg.Transport, cfg.Warnings, cfg.Readmit = s.nodeTransport, in.warnings, false // the pilot readmits
 	cfg.ClientAddress, cfg.Logger = in.currentState().clientAddress, slog.New(nodeLog{cfg.Logger.Handler()})
 	cfg.InitialCluster = map[string]string{cfg.Name: in.address()}

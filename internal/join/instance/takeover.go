@@ -10,7 +10,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
-	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -30,27 +29,19 @@ import (
 // claimTries is how often an instance asks whether its takeover was written.
 const claimTries = 5
 
-// tryTakeover begins a generation if the rules allow it. Otherwise it notes what the instance waits for.
-func (a *arbitration) tryTakeover(read *mandate.Record, version string, at position) (tried bool, _ error) {
+// tryTakeover begins a generation in place of read, unless another instance goes first.
+func (a *arbitration) tryTakeover(read *mandate.Record, version string, reason mandate.TakeoverReason) (tried bool, _ error) {
 	k := a.currentState()
 	fresh := a.freshRecord(startup.RandomID())
 	fresh.Longest.TTL.Others = a.cfg.InitPause
 
-	reason, obstacle := mandate.MayTakeOver(read, a.candidate(&k, read, at))
 	var asked []liverecovery.Survivor
-	onlyDelaysItsEnd := k.closing && (k.seat == nil || reason == mandate.WasClosed)
-	switch {
-	case obstacle != nil && a.cannotReachCluster(&k):
-		obstacle = k.arbiter.unreached
-	case obstacle != nil:
-	case !chans.IsClosed(a.unique), onlyDelaysItsEnd:
-		obstacle = errors.New("this instance is starting or stopping")
-	case reason != mandate.LastOfTwo:
+	var obstacle error
+	if reason != mandate.LastOfTwo {
 		asked = a.findSurvivors()
 		obstacle = mandate.Yields(k.ID, reason, cmp.Or(read, k.arbiter.known, &fresh), asked)
 	}
-	a.update(func(k *knowledge) { k.arbiter.obstacle = obstacle })
-	if obstacle != nil {
+	if a.noteObstacle(obstacle); obstacle != nil {
 		return false, nil
 	}
 
@@ -70,34 +61,22 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, at posit
 		err = a.claim(version, &next)
 	}
 	if err != nil && !errors.Is(err, arbiter.ErrConflict) {
-		a.watch.Failed(time.Now()) // also, an arbiter that takes no writes has kept the cluster from renewing
+		a.machine.Failed(time.Now()) // also, an arbiter that takes no writes has kept the cluster from renewing
 	}
 	_, ended := inTurn(a.Instance, func() (bool, error) { return true, a.finishTakeover(from, &next, pause, err == nil) })
 	return true, errors.Join(err, ended)
 }
 
-func (a *arbitration) candidate(k *knowledge, read *mandate.Record, at position) mandate.Candidate {
-	c := mandate.Candidate{
-		Known: k.arbiter.known, Confirmed: k.Confirmed, Unchanged: a.watch.Unchanged, TrustsPair: a.watch.TrustsPair(k.viewAt), TrustsClosed: a.watch.TrustsClosed(),
-		Interval: a.renewalInterval(), KnowsCluster: k.KnowsCluster,
+// logOwner is the raft id of the running or stopped node; 0 if there is none, or if the instance has a leader and needs none.
+func (in *Instance) logOwner(k *knowledge) uint64 {
+	switch {
+	case k.seat != nil:
+		return k.seat.identity().Incarnation
+	case in.hasLeader(k):
+		return 0
 	}
-	if !a.cfg.hasJoin() {
-		// A restart in the same place need not wait, unless the database was away, as it is during a restore.
-		restarts := read != nil && read.Writer == k.Address && !a.watch.HasFailed
-		c.Defers, c.AwaitsRepair = k.seat == nil, !restarts && !a.watch.SawWrite
-	}
-	if at.alone && read != nil && read.Generation == k.Generation {
-		c.Alone, _ = inTurn(a.Instance, func() (uint64, error) { return a.ownNode(), nil }) // 0 if the instance has ended
-	}
-	return c
-}
-
-// ownNode is the raft id of the running or stopped node; 0 if there is none.
-func (in *Instance) ownNode() uint64 {
-	if s := in.currentSeat(); s != nil {
-		return s.identity().Incarnation
-	}
-	return in.stoppedNode
+	node, _ := inTurn(in, func() (uint64, error) { return in.stoppedNode, nil }) // 0 if the instance has ended
+	return node
 }
 
 // remains is what a generation would begin with.

@@ -1,5 +1,5 @@
 // Package mandate has the rules by which a cluster uses its arbiter. They do no I/O, and read no clock.
-// Package instance observes, and carries the decisions out. A leader obeys its mandate in
+// Machine makes the decisions of one instance, and package instance carries them out. A leader obeys its mandate in
 // consensus/replica/mandate.go. mandate.pml checks the rules with Spin.
 //
 // An arbiter is one record that instances change by compare-and-swap. It decides what an operator

@@ -25,8 +25,8 @@ const (
 	Manual    TakeoverReason = "manual"
 )
 
-// Candidate is an instance without a leader.
-type Candidate struct {
+// Contender is what a Candidate knows when it decides about a takeover.
+type Contender struct {
 	// Known is the newest record that it has seen; it may be nil.
 	Known *Record
 	// Confirmed is the newest generation that it has belonged to or followed, or 0.
@@ -50,7 +50,7 @@ var ErrOff = errors.New("the arbiter is off, because an instance without it was 
 
 // MayTakeOver returns why the candidate may replace the record now (rules 3 to 6). read is nil if that is missing.
 // Otherwise the error says what it waits for.
-func MayTakeOver(read *Record, c Candidate) (TakeoverReason, error) {
+func MayTakeOver(read *Record, c Contender) (TakeoverReason, error) {
 	if read == nil && c.Known == nil {
 		return mayBootstrap(c)
 	}
@@ -83,7 +83,7 @@ func MayTakeOver(read *Record, c Candidate) (TakeoverReason, error) {
 		r.Writer, (wait - c.Unchanged).Round(time.Second))
 }
 
-func mayBootstrap(c Candidate) (TakeoverReason, error) {
+func mayBootstrap(c Contender) (TakeoverReason, error) {
 	if c.KnowsCluster {
 		return "", errors.New("the arbiter has no record of this cluster: restart voters to restore the quorum, or run `raftlock recover --live`")
 	}

@@ -19,29 +19,29 @@ func TestReasonsForATakeover(t *testing.T) {
 	longer := recordOf(200, 9, func(r *Record) { r.Longest.Grace = time.Hour })
 	for name, c := range map[string]struct {
 		read *Record
-		c    Candidate
+		c    Contender
 		want TakeoverReason
 	}{
-		"missing for a moment":      {nil, Candidate{Unchanged: 8 * time.Second}, ""},
-		"missing":                   {nil, Candidate{Unchanged: 9 * time.Second}, Bootstrap},
-		"missing, but met":          {nil, Candidate{Unchanged: time.Hour, KnowsCluster: true}, ""},
-		"deleted":                   {nil, Candidate{Unchanged: 59 * time.Second, Known: recordOf(200, 9, closed)}, ""},
-		"deleted long ago":          {nil, Candidate{Unchanged: time.Minute, Known: recordOf(200, 9)}, Abandoned},
-		"within the grace":          {recordOf(200, 9), Candidate{Unchanged: 59 * time.Second}, ""},
-		"after the grace":           {recordOf(200, 9), Candidate{Unchanged: time.Minute}, Abandoned},
-		"within an older grace":     {longer, Candidate{Unchanged: time.Minute}, ""},
-		"off":                       {recordOf(200, 9, off, closed), Candidate{Unchanged: time.Hour}, ""},
-		"closed":                    {recordOf(200, 9, closed), Candidate{}, WasClosed},
-		"rolled back to closed":     {recordOf(100, 3, closed), Candidate{Known: recordOf(200, 9)}, ""},
-		"one of the pair":           {recordOf(200, 9, paired), Candidate{Alone: 2}, LastOfTwo},
-		"another than the pair":     {recordOf(200, 9, paired), Candidate{Alone: 3}, ""},
-		"rolled back to a pair":     {recordOf(200, 3, paired), Candidate{Alone: 2, Known: recordOf(200, 9)}, ""},
-		"pair after an outage":      {recordOf(200, 9, paired), Candidate{Alone: 2}, ""},
-		"closed after an outage":    {recordOf(200, 9, closed), Candidate{}, ""},
-		"closed, but it cannot ask": {recordOf(200, 9, closed), Candidate{Unchanged: 5 * time.Second, AwaitsRepair: true}, ""},
-		"closed, and not repaired":  {recordOf(200, 9, closed), Candidate{Unchanged: 6 * time.Second, AwaitsRepair: true}, WasClosed},
-		"defers":                    {recordOf(200, 9), Candidate{Unchanged: time.Minute, Defers: true}, ""},
-		"no pair, and not alone":    {recordOf(200, 9), Candidate{}, ""},
+		"missing for a moment":      {nil, Contender{Unchanged: 8 * time.Second}, ""},
+		"missing":                   {nil, Contender{Unchanged: 9 * time.Second}, Bootstrap},
+		"missing, but met":          {nil, Contender{Unchanged: time.Hour, KnowsCluster: true}, ""},
+		"deleted":                   {nil, Contender{Unchanged: 59 * time.Second, Known: recordOf(200, 9, closed)}, ""},
+		"deleted long ago":          {nil, Contender{Unchanged: time.Minute, Known: recordOf(200, 9)}, Abandoned},
+		"within the grace":          {recordOf(200, 9), Contender{Unchanged: 59 * time.Second}, ""},
+		"after the grace":           {recordOf(200, 9), Contender{Unchanged: time.Minute}, Abandoned},
+		"within an older grace":     {longer, Contender{Unchanged: time.Minute}, ""},
+		"off":                       {recordOf(200, 9, off, closed), Contender{Unchanged: time.Hour}, ""},
+		"closed":                    {recordOf(200, 9, closed), Contender{}, WasClosed},
+		"rolled back to closed":     {recordOf(100, 3, closed), Contender{Known: recordOf(200, 9)}, ""},
+		"one of the pair":           {recordOf(200, 9, paired), Contender{Alone: 2}, LastOfTwo},
+		"another than the pair":     {recordOf(200, 9, paired), Contender{Alone: 3}, ""},
+		"rolled back to a pair":     {recordOf(200, 3, paired), Contender{Alone: 2, Known: recordOf(200, 9)}, ""},
+		"pair after an outage":      {recordOf(200, 9, paired), Contender{Alone: 2}, ""},
+		"closed after an outage":    {recordOf(200, 9, closed), Contender{}, ""},
+		"closed, but it cannot ask": {recordOf(200, 9, closed), Contender{Unchanged: 5 * time.Second, AwaitsRepair: true}, ""},
+		"closed, and not repaired":  {recordOf(200, 9, closed), Contender{Unchanged: 6 * time.Second, AwaitsRepair: true}, WasClosed},
+		"defers":                    {recordOf(200, 9), Contender{Unchanged: time.Minute, Defers: true}, ""},
+		"no pair, and not alone":    {recordOf(200, 9), Contender{}, ""},
 	} {
 		trusts := !strings.HasSuffix(name, "after an outage")
 		c.c.Interval, c.c.TrustsPair, c.c.TrustsClosed = 3*time.Second, trusts, trusts

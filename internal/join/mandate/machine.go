@@ -1,0 +1,208 @@
+package mandate
+
+import (
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/join/census"
+)
+
+// State is an instance's part in its cluster, as far as that matters for the arbiter.
+type State uint8
+
+// The states. They follow from each Situation, so an instance can go from any one to any other.
+const (
+	// Candidate has neither a leader nor a quorum. It watches the record, and may take over.
+	Candidate State = iota
+	// Elector hears a majority of the voters, but no leader. It renews the record, because no voter campaigns without a mandate.
+	Elector
+	// Observer has a leader, but is no part of its quorum. It needs no mandate.
+	Observer
+	// Follower renews the record now and then, so that it can become the leader while the arbiter is down.
+	Follower
+	// Leader renews the record once in each RenewalInterval, and sets its limits and marks.
+	Leader
+)
+
+// HasLeader reports whether the instance is connected to a cluster that serves.
+func (s State) HasLeader() bool { return s >= Observer }
+
+// Renews reports whether the instance is a member of a cluster that has a quorum.
+func (s State) Renews() bool { return s != Candidate && s != Observer }
+
+// Situation is what an instance observes at one moment.
+type Situation struct {
+	Now time.Time
+	// Grace is that of the cluster. ReportInterval is how often instances report to each other, and ReportTimeout is how long that may take.
+	Grace, ReportInterval, ReportTimeout time.Duration
+	Address                              string
+	HasJoin                              bool
+	// IsStarting is true while it looks for an original of its data directory, and IsClosing once it has begun to leave.
+	IsStarting, IsClosing bool
+
+	// Seat is different for each start of its node, and 0 without one. Generation is that of the seat.
+	Seat        uint64
+	Generation  int64
+	MandateLeft time.Duration
+	// Leads and NodeHasLeader are what its node says. HasLeader also counts a leader whose view has come lately.
+	Leads, NodeHasLeader, HasLeader bool
+	HearsMajority, HearsAllVoters   bool
+	// LeaderAt is when it has last heard a leader, or zero.
+	LeaderAt time.Time
+
+	// These are from the last leader's view. RecordedTTL and RecordedNames stand for the TTLs that it has recorded.
+	Voters        int
+	Instances     []census.Report
+	RecordedTTL   time.Duration
+	RecordedNames uint64
+	// Heard has the IDs of the instances that it has heard lately, and its own.
+	Heard []uint64
+
+	Memory
+	KnowsCluster bool
+	// MayLackArbiter: it has met a cluster without an arbiter, and has read no record of its own since.
+	MayLackArbiter bool
+	// IsProved: it has shown that it can use the record. IsFailing: its last visit has failed.
+	IsProved, IsFailing bool
+	// Unreached is why the record's writer does not answer, since UnreachedSince.
+	Unreached      error
+	UnreachedSince time.Time
+}
+
+func (s *Situation) renewalInterval() time.Duration { return RenewalInterval(s.Grace) }
+
+// Machine makes the decisions of one instance: when it visits the arbiter, and what it does there.
+// The zero value is ready.
+//
+//	if m.Observe(situation) {
+//		m.BeginVisit(now)
+//		step := m.Decide(situation, answer) // or m.Failed, without an answer
+//		// The instance carries the step out.
+//		m.EndVisit(now, grace)
+//	}
+type Machine struct {
+	at    position
+	watch Watch
+
+	visited   position  // at the last visit
+	visitedAt time.Time // when that began
+	restUntil time.Time // see isDue
+
+	// waitsSince is when it began to wait for a leader, while it could elect one itself or hears no majority.
+	waitsSince time.Time
+	// leaderlessSince is its first renewal without a leader. A quorum without a leader renews for two
+	// grace periods, to elect one. Then it stops, to allow a takeover.
+	leaderlessSince time.Time
+	// peers are the instances that the cluster had at the last renewal of the seat peersOf. See mayBeReplaced.
+	peers   []census.Report
+	peersOf uint64
+}
+
+// position is where an instance stands. It visits the arbiter at once when that changes.
+type position struct {
+	State
+	seat       uint64
+	generation int64
+	alone      bool // it has waited long enough to go on without the other one of a pair
+	closing    bool
+	// A follower's mandate should allow the TTLs that the leader has recorded.
+	ttl   time.Duration
+	names uint64
+}
+
+// State is that of the last situation.
+func (m *Machine) State() State { return m.at.State }
+
+// Observe takes a situation in, and reports whether a visit is due.
+func (m *Machine) Observe(s *Situation) (visit bool) {
+	hasQuorum := s.NodeHasLeader || s.HearsMajority
+	// A quorum without mandates has no leader, so it must renew without one. But it may be unable to elect one.
+	if s.NodeHasLeader || !hasQuorum {
+		m.leaderlessSince = time.Time{}
+	}
+	electionOverdue := !m.leaderlessSince.IsZero() && s.Now.Sub(m.leaderlessSince) >= 2*s.Grace
+
+	lacksOnlyMandate := hasQuorum && s.MandateLeft == 0
+	if s.HasLeader || lacksOnlyMandate || m.waitsSince.IsZero() {
+		m.waitsSince = s.Now
+	}
+	m.at = position{
+		State: stateOf(s, hasQuorum && !electionOverdue), seat: s.Seat, generation: s.Generation,
+		alone: s.Now.Sub(m.waitsSince) >= 2*s.ReportTimeout, closing: s.IsClosing, ttl: s.RecordedTTL, names: s.RecordedNames,
+	}
+	return m.at != m.visited || m.isDue(s)
+}
+
+func stateOf(s *Situation, renews bool) State {
+	switch {
+	case s.Leads:
+		return Leader
+	case s.HasLeader && renews:
+		return Follower
+	case s.HasLeader:
+		return Observer
+	case renews:
+		return Elector
+	}
+	return Candidate
+}
+
+func (m *Machine) isDue(s *Situation) bool {
+	since := s.Now.Sub(m.visitedAt)
+	awaitsFirstAnswer := !s.IsProved && m.at.HasLeader()
+	isMember := s.Seat != 0
+	switch {
+	case s.IsFailing, awaitsFirstAnswer:
+		return true
+	case m.at.Renews() && s.Now.Before(m.restUntil): // with a slow arbiter, one writer could keep the others out
+		return false
+	case m.isInAHurry(s):
+		return since >= 2*s.ReportInterval
+	case m.at.State == Leader, !m.at.HasLeader(), isMember && s.MandateLeft == 0:
+		return since >= s.renewalInterval()
+	}
+	return isMember && since >= s.Grace/8 // a non-member needs no arbiter while it has a leader
+}
+
+// isInAHurry reports whether somebody waits for this instance's next visit. That lasts for seconds.
+func (m *Machine) isInAHurry(s *Situation) bool {
+	r := s.Known
+	if r == nil {
+		return false
+	}
+	if m.at.State == Leader {
+		pairIsUnmarked := s.Voters == 2 && !r.Off && !r.Pair.IsComplete() // the second voter is not ready before the mark
+		needsSuccessors := !s.HasJoin && slices.ContainsFunc(s.Instances, func(r census.Report) bool { return r.Closing })
+		return pairIsUnmarked || needsSuccessors // those come when they have seen a renewal
+	}
+	awaitsRenewal := s.Confirmed != r.Generation && m.watch.Unchanged < 2*s.renewalInterval()
+	return !m.at.HasLeader() && awaitsRenewal
+}
+
+// BeginVisit comes before the first request of a visit.
+func (m *Machine) BeginVisit(now time.Time) { m.visited, m.visitedAt = m.at, now }
+
+// EndVisit comes after the last one.
+func (m *Machine) EndVisit(now time.Time, grace time.Duration) {
+	m.restUntil = now.Add(min(2*now.Sub(m.visitedAt), grace/4))
+}
+
+// Failed takes a read without an answer, or a takeover that could not be written.
+func (m *Machine) Failed(now time.Time) { m.watch.Failed(now) }
+
+// Renewed takes a write that has given the instance a mandate.
+func (m *Machine) Renewed(s *Situation) {
+	if m.at.HasLeader() {
+		m.peers, m.peersOf = s.Instances, m.at.seat
+	} else if m.leaderlessSince.IsZero() {
+		m.leaderlessSince = s.Now
+	}
+}
+
+// CannotReachCluster reports whether the record is still renewed, although no writer has answered for
+// longer. In a rollout, a single writer may have exited just after its renewal.
+func (m *Machine) CannotReachCluster(s *Situation) bool {
+	failsForLong := s.Unreached != nil && s.Now.Sub(s.UnreachedSince) >= 3*s.renewalInterval()
+	othersRenew := m.watch.Unchanged < 2*s.renewalInterval() && s.LiveWriter() != s.Address
+	return failsForLong && othersRenew && !m.at.HasLeader()
+}

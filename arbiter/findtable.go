@@ -3,34 +3,67 @@ package arbiter
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"database/sql"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/fence"
 )
 
 var (
 	errAmbiguous   = errors.New("cannot tell which schema has the record")
-	errUsedSession = fmt.Errorf("%w: a pooled connection has changed its schema, and the pool gave no new one; use arbiter.OpenSQLConnector", errAmbiguous)
+	errUsedSession = fmt.Errorf("%w: a pooled connection has changed its schema, and the pool gave no new one; use arbiter.InSchema or arbiter.OpenSQLConnector", errAmbiguous)
 )
 
-// A layout says where a session could look for the table. All schemas are quoted.
+// InSchema returns a store like that of [OpenSQL], [OpenSQLConnector] or [SQL], whose table is in the
+// given schema of PostgreSQL or database of MySQL, whatever a session selects. The schema must exist.
+// Its name is not quoted, and its letter case matters.
+//
+//	cfg.Arbiter = arbiter.InSchema(arbiter.OpenSQL("pgx", databaseURL, "billing"), "staging")
+//
+// The store looks at no other schema. So if the cluster runs already, name the schema that has its
+// row: any other starts a second cluster.
+func InSchema(store Store, schema string) Store {
+	from, isSQL := store.(*sqlStore)
+	if !isSQL {
+		s := newSQLStore(sharedPool{}, "")
+		s.invalid = fmt.Errorf("arbiter: InSchema wants a store of OpenSQL, OpenSQLConnector or SQL, not %T", store)
+		return s
+	}
+	s := newSQLStore(from.pool, from.name)
+	s.dialect, s.local, s.invalid, s.schema = from.dialect, from.local, from.invalid, schema
+	if from.location != "" {
+		s.location = fmt.Sprintf("%.16x", sha256.Sum256([]byte(from.location+schema)))
+	}
+	switch {
+	case s.local:
+		s.invalid = errors.Join(s.invalid, errors.New("arbiter: SQLite has no schemas: leave out InSchema"))
+	case schema == "" || len(schema) > 63 || !utf8.ValidString(schema) || hasInvisibleCharacters(schema):
+		s.invalid = errors.Join(s.invalid, fmt.Errorf("arbiter: invalid schema %.64q: want 1 to 63 bytes of UTF-8, without control characters and outer spaces", schema))
+	}
+	return s
+}
+
+// A layout says where a session looks for the table, and where other instances may. All schemas are quoted.
 type layout struct {
-	home     string   // where an unchanged session finds or creates the table; "" if unknown
-	current  string   // where this session does
+	current  string   // where this session finds or creates the table
+	home     string   // where it would without any SET; "" if unknown
+	path     []string // all schemas in which this session looks
+	standard []string // those in which a session looks if nothing sets its path
 	changed  bool     // a statement has changed where this session looks
 	named    bool     // the connection's settings name home
 	tables   []string // the schemas with a table that the user may read
 	rowQuery string   // (name) counts the rows, with %s for the table
-	cure     string
 }
 
 // findTable returns the name of the table, with its schema.
-func findTable(ctx context.Context, conn *sql.Conn, from origin, dialect fence.Dialect, name string) (table string, err error) {
+func (s *sqlStore) findTable(ctx context.Context, conn *connection, dialect fence.Dialect) (table string, err error) {
+	from := conn.origin
 	find := func(ctx context.Context, conn *sql.Conn) error {
 		var l layout
 		if dialect == fence.MySQL {
@@ -41,59 +74,72 @@ func findTable(ctx context.Context, conn *sql.Conn, from origin, dialect fence.D
 		if err != nil {
 			return err
 		}
-		schema, err := l.choose(from, func(schema string) (bool, error) {
+		table = l.current + "." + tableName
+		return l.check(from, func(schema string) (bool, error) {
 			var rows int
-			err := conn.QueryRowContext(ctx, fmt.Sprintf(l.rowQuery, schema+"."+tableName), name).Scan(&rows)
+			err := conn.QueryRowContext(ctx, fmt.Sprintf(l.rowQuery, schema+"."+tableName), s.name).Scan(&rows)
 			return rows > 0, err
 		})
-		table = schema + "." + tableName
-		return err
 	}
-	switch dialect {
-	case fence.SQLite:
+	switch {
+	case dialect == fence.SQLite:
 		return tableName, nil
-	case fence.MySQL:
+	case s.schema != "" && dialect == fence.MySQL:
+		return quote(s.schema, "`") + "." + tableName, nil
+	case s.schema != "":
+		return quote(s.schema, `"`) + "." + tableName, nil
+	case dialect == fence.MySQL:
 		find = withAutocommit(find)
 	}
-	err = find(ctx, conn)
+	err = find(ctx, conn.Conn)
 	return table, err
 }
 
-// choose returns the schema of the record. A changed session may belong to a program that changes
-// each of its connections, or a pool has passed on a tenant's. Only a new connection tells which.
-func (l layout) choose(from origin, hasRow func(schema string) (bool, error)) (string, error) {
-	schema := l.current
-	if from == fromSource {
-		schema = l.home
-	}
+// check returns an error unless the record belongs in the current schema. A changed session may be that of
+// a program that changes each of its connections, or a pool has passed on a tenant's. Only a new connection tells which.
+func (l layout) check(from origin, hasRow func(schema string) (bool, error)) (err error) {
 	switch {
 	case l.changed && from == fromPool:
-		return "", errUsedSession
-	case schema == "":
-		return "", fmt.Errorf("%w: the search_path has no schema that this user may use; %s", errAmbiguous, l.cure)
-	case l.named && schema == l.home:
-		return schema, nil
+		return errUsedSession
+	case l.current == "":
+		return fmt.Errorf("%w: the search_path has no schema that this user may use; create one, or name it with arbiter.InSchema", errAmbiguous)
 	}
-	if slices.Contains(l.tables, schema) {
-		found, err := hasRow(schema)
-		if found || err != nil {
-			return schema, err
+	exists := false
+	if slices.Contains(l.tables, l.current) {
+		if exists, err = hasRow(l.current); err != nil {
+			return err
 		}
 	}
-	// A row elsewhere is another environment's, or it is ours and a pooler has passed on a tenant's session.
+	rivals := l.rivals(from, exists)
 	for _, other := range l.tables {
-		if other == schema {
+		if other == l.current || !slices.Contains(rivals, other) {
 			continue
 		}
 		found, err := hasRow(other)
 		if err != nil {
-			return "", err
+			return err
 		}
 		if found {
-			return "", fmt.Errorf("%w: a row of this name is in %s, but not in %s; if it is left over, delete it, or else %s", errAmbiguous, other, schema, l.cure)
+			return fmt.Errorf("%w: this connection selects %s, but a row of this name is in %s; name this cluster's schema with arbiter.InSchema"+
+				" (if the cluster runs, the one whose row keeps changing), or delete a row that is left over", errAmbiguous, l.current, other)
 		}
 	}
-	return schema, nil
+	return nil
+}
+
+// rivals returns the schemas in which other instances with the same data source may have their row.
+func (l layout) rivals(from origin, currentHasRow bool) []string {
+	rivals := slices.Clone(l.path) // the table may have been created before an earlier schema or table of the path
+	if from == fromSource {
+		rivals = append(rivals, l.home) // the first release of OpenSQL ignores a SET, with which bun's driver applies search_path
+	}
+	switch {
+	case currentHasRow:
+		return rivals
+	case l.named && !l.changed:
+		return append(rivals, l.standard...) // for the same reason, if this driver has replaced bun's
+	}
+	return l.tables // behind a pooler, this session or that of another instance may be a tenant's
 }
 
 func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
@@ -104,7 +150,7 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 		LEFT JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = '` + tableName + `' AND c.relpersistence <> 't'
 		WHERE s.name = 'search_path' AND (has_schema_privilege(n.oid, 'USAGE') OR has_schema_privilege(session_user, n.oid, 'USAGE'))
 		ORDER BY n.nspname`
-	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = $1", cure: "set search_path to this program's schema in the data source name, or for the role"}
+	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = $1"}
 	rows, err := conn.QueryContext(ctx, query)
 	if err != nil {
 		return l, err
@@ -125,6 +171,7 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 		}
 	}
 	l.home, l.current = search(defaultPath, login, hasTable), search(path, role, hasTable)
+	l.path, l.standard = schemasOf(path, role), schemasOf(builtInPath, login)
 	l.changed = path != defaultPath || l.current != l.home
 	l.named = defaultPath != builtInPath
 	return l, rows.Err()
@@ -132,9 +179,8 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 
 var pathElement = regexp.MustCompile(`"((?:[^"]|"")*)"|[^\s,]+`)
 
-// search returns the first schema of a search_path that has the table, or else the first that exists.
-func search(path, user string, hasTable map[string]bool) string {
-	var first string
+// schemasOf returns the elements of a search_path.
+func schemasOf(path, user string) (schemas []string) {
 	for _, element := range pathElement.FindAllStringSubmatch(path, -1) {
 		name := strings.ReplaceAll(element[1], `""`, `"`)
 		if !strings.HasPrefix(element[0], `"`) {
@@ -143,7 +189,15 @@ func search(path, user string, hasTable map[string]bool) string {
 		if name == "$user" {
 			name = user
 		}
-		schema := quote(name, `"`)
+		schemas = append(schemas, quote(name, `"`))
+	}
+	return schemas
+}
+
+// search returns the first schema of a search_path that has the table, or else the first that exists.
+func search(path, user string, hasTable map[string]bool) string {
+	var first string
+	for _, schema := range schemasOf(path, user) {
 		has, exists := hasTable[schema]
 		if exists {
 			first = cmp.Or(first, schema)
@@ -164,7 +218,7 @@ func lowerASCII(r rune) rune {
 
 // mysqlLayout knows no home after a USE, because the session forgets the database of its login.
 func mysqlLayout(ctx context.Context, conn *sql.Conn, from origin) (layout, error) {
-	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = ?", cure: "name this program's database in the data source name, and not with USE"}
+	l := layout{rowQuery: "SELECT count(*) FROM %s WHERE name = ?"}
 	var database sql.NullString
 	if err := conn.QueryRowContext(ctx, "SELECT DATABASE()").Scan(&database); err != nil {
 		return l, err

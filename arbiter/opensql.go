@@ -37,13 +37,18 @@ import (
 // # The table
 //
 // The store needs the rights SELECT, INSERT and UPDATE on the table. It creates the table if that is
-// missing, or you apply [Schema]. It chooses the table's schema once, and names it in each statement.
+// missing, or you apply [Schema].
 //
-// The table belongs where a new session looks before it runs any statement: on the search_path that
-// source, the role or the database sets, or in the MySQL database that source names. The store ignores
-// a SET search_path that a pooler has left in the session. If nothing sets search_path, and only another
-// schema has a row of this name, it returns an error that names both. To separate two environments
-// by schema, set search_path in source or for the role.
+// The table belongs in the schema that a new connection selects: by its search_path, however that is set,
+// or as its MySQL database. The store names that schema in each statement. [InSchema] names another.
+//
+// Two rows would be two clusters. So without InSchema, the store returns an error that names both
+// schemas if another one of the search_path has a row of this name. Before it creates a row, it also
+// looks in public. Unless the login itself sets the search_path, it then looks in all schemas that it may read.
+//
+// Behind a pooler, a new connection may have a tenant's session. At the very first start, or if the
+// tenant's schema has a left-over row of this name, the store takes that schema. If tenants run SET
+// search_path on such sessions, use InSchema.
 func OpenSQL(driverName, source, name string) Store {
 	from := dataSource(strings.TrimSpace(source))
 	open := func() (*sql.DB, error) { return sql.Open(driverName, string(from)) }

@@ -48,6 +48,9 @@ func TestOpenSQLRefusesBadArguments(t *testing.T) {
 		"looks like a data source name":                 {arbiter.OpenSQL("echo", "billing", source)},
 		"data source name is empty":                     {arbiter.OpenSQL("echo", "", "billing"), arbiter.OpenSQL("renamed", " \r", "billing")},
 		"the connector is nil":                          {arbiter.OpenSQLConnector(nil, "billing")},
+		"InSchema wants a store":                        {arbiter.InSchema(nil, "app"), arbiter.InSchema(arbiter.Kubernetes("billing"), "app")},
+		"SQLite has no schemas":                         {arbiter.InSchema(arbiter.OpenSQL("renamed", "a.db", "billing"), "app")},
+		"invalid schema":                                {arbiter.InSchema(arbiter.OpenSQL("echo", source, "billing"), ""), arbiter.InSchema(arbiter.OpenSQL("echo", source, "billing"), "app\r")},
 		"invalid name": {
 			arbiter.OpenSQL("echo", source, ""), arbiter.OpenSQL("echo", source, "billing\r"), arbiter.OpenSQL("echo", source, " billing"),
 			arbiter.OpenSQL("echo", source, "\uFEFFbilling"), arbiter.OpenSQLConnector(connector{&database{}}, "bill\ting"),
@@ -112,6 +115,13 @@ func TestLocationIdentifiesDatabaseAndRow(t *testing.T) {
 				}
 			}
 		}
+	}
+	for _, schema := range []string{"staging", "production"} {
+		in := arbiter.InSchema(arbiter.OpenSQL("echo", "postgres://app@db/shop", "billing"), schema).(described).Location()
+		if seen[in] {
+			t.Errorf("the location ignores the schema %s", schema)
+		}
+		seen[in] = true
 	}
 	t.Chdir(t.TempDir())
 	t.Setenv("PGPORT", "5433")

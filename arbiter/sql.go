@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"database/sql"
@@ -29,15 +30,8 @@ import (
 //   - If a pooled connection has run SET search_path or USE, the store closes connections until it
 //     gets an unchanged or a new one. An exhausted pool delays that, and so the member's start.
 //
-// If a new connection has a changed schema too, as with an AfterConnect hook, the table belongs in
-// that schema. But if only another schema has a row of this name, the store neither uses that row nor
-// creates a second one. It returns an error, until a session leads to the row or the data source name
-// selects the schema.
-//
-// Behind a pooler such as PgBouncer or pgxpool, a new connection may have a tenant's session. At the
-// very first start, or if the tenant's schema has a left-over row of this name, the store then takes
-// that schema. Other instances may take another, and two records can give a lock two holders. If
-// tenants change the schema of such sessions, use OpenSQL.
+// The store chooses the table's schema as OpenSQL does. Behind pgxpool, as behind PgBouncer, a new
+// connection may have a tenant's session. If tenants change the schema of such sessions, use [InSchema].
 //
 // The name has 1 to 256 bytes of UTF-8. Control characters and outer spaces are part of it, and the
 // member logs a warning about them. SQL does not contact the database. If an argument is invalid,
@@ -65,6 +59,7 @@ func Schema(dialect fence.Dialect) (string, error) {
 type sqlStore struct {
 	reserve
 	name     string
+	schema   string        // "" unless the caller has named it
 	dialect  fence.Dialect // 0 if the connections are the store's own, and it asks the server
 	local    bool
 	location string
@@ -72,7 +67,8 @@ type sqlStore struct {
 
 	formerLocation string
 
-	sql      atomic.Pointer[statements] // set once, by the first call that finds the table's schema
+	sql      atomic.Pointer[statements] // set by the first call that finds the table's schema
+	hasRow   atomic.Bool                // the table has had the row, so the choice of its schema is final
 	accepted atomic.Int32               // the index in loadWithPrimary of the statement that the server accepts
 }
 
@@ -134,6 +130,9 @@ func (s *sqlStore) load(ctx context.Context, read func(context.Context, *sql.Con
 	if err != nil {
 		return row{}, err
 	}
+	if r.version.Valid {
+		s.hasRow.Store(true)
+	}
 	if r.version.Valid && r.version.String == "" {
 		return row{}, fmt.Errorf("%v has no version, so raftlock has not written it: delete the row, or use another name", s)
 	}
@@ -141,6 +140,9 @@ func (s *sqlStore) load(ctx context.Context, read func(context.Context, *sql.Con
 }
 
 func (s *sqlStore) Swap(ctx context.Context, version string, record []byte) error {
+	if version == "" && !s.hasRow.Load() {
+		s.sql.Store(nil) // a migration may have added a table since, which instances that start now choose
+	}
 	next, content := rand.Text(), string(record)
 	return s.do(ctx, "write", func(ctx context.Context, conn *sql.Conn, stmts *statements) error {
 		text, args := stmts.insert, []any{next, content, s.name}
@@ -223,7 +225,7 @@ func (s *sqlStore) statements(ctx context.Context, conn *connection) (*statement
 	if err != nil {
 		return nil, err
 	}
-	table, err := findTable(ctx, conn.Conn, conn.origin, dialect, s.name)
+	table, err := s.findTable(ctx, conn, dialect)
 	if err != nil {
 		return nil, err
 	}
@@ -232,7 +234,7 @@ func (s *sqlStore) statements(ctx context.Context, conn *connection) (*statement
 		return nil, err
 	}
 	s.sql.CompareAndSwap(nil, &stmts)
-	return s.sql.Load(), nil
+	return cmp.Or(s.sql.Load(), &stmts), nil
 }
 
 // withTable creates the table if q misses it. It repeats q only after errors that have changed nothing.

@@ -19,7 +19,7 @@ func primaryOf(t *testing.T, driver, source string) string {
 	t.Helper()
 	store := arbiter.OpenSQL(driver, source, "billing").(arbiter.PrimaryStore)
 	defer func() { must(t, store.(io.Closer).Close()) }() // before the server crashes
-	var ids [2]string // the first read finds the statement, and the second remembers it
+	var ids [2]string                                     // the first read finds the statement, and the second remembers it
 	for i := range ids {
 		before := time.Now().Truncate(time.Second)
 		_, _, from, err := store.LoadFromPrimary(t.Context())

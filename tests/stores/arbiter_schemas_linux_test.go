@@ -90,6 +90,7 @@ func (s schemas) wantAmbiguous(store arbiter.Store) {
 	s.Helper()
 	_, _, err := closing(s.T, store).Load(s.Context())
 	wantText(s, err, "cannot tell which schema has the record")
+	wantText(s, err, "arbiter.InSchema")
 	wantText(s, store.Swap(s.Context(), "", []byte("second")), "cannot tell which schema has the record")
 }
 
@@ -110,6 +111,10 @@ func (s schemas) check() {
 	s.wantRecordIn(home, store)
 	s.reset()
 	s.wantRecordIn(home, store)
+
+	s.reset(home+"+", "acme+")
+	s.wantRecordIn("app", arbiter.InSchema(s.shared(s.leaky(s.source)), "app"))
+	s.wantRecordIn("acme", arbiter.InSchema(arbiter.OpenSQL(s.driver, s.source, "billing"), "acme"))
 
 	s.checkHook()
 	s.checkExhaustedPool()
@@ -175,7 +180,7 @@ func checkArbiterSchemasOnPostgreSQL(t *testing.T, d database) {
 	s.check()
 
 	for _, setting := range []string{" search_path=app", " options='-c search_path=\"app\",public'", " user=owner"} {
-		for _, tables := range [][]string{nil, {"app+"}, {"app+", "public+"}, {"acme+"}} {
+		for _, tables := range [][]string{nil, {"app+"}, {"app+", "acme+"}, {"acme+"}} {
 			s.reset(tables...)
 			s.wantRecordIn("app", arbiter.OpenSQL(d.driver, d.source+setting, "billing"))
 			s.wantRecordIn("app", s.shared(s.leaky(d.source+setting)))
@@ -185,12 +190,14 @@ func checkArbiterSchemasOnPostgreSQL(t *testing.T, d database) {
 	s.reset("app+") // of a program that has moved to OpenSQL, and left its SET behind
 	s.wantAmbiguous(arbiter.OpenSQL(d.driver, d.source, "billing"))
 	s.wantRecordIn("public", arbiter.OpenSQL(d.driver, d.source+" search_path=public", "billing"))
+	s.checkOneRecord()
 
 	const odd = `"A "", b; --"`
 	s.reset()
 	execAll(t, s.admin, "CREATE SCHEMA "+odd, "ALTER USER owner SET search_path = "+odd)
 	renewRecord(t, closing(t, arbiter.OpenSQL(d.driver, d.source+" user=owner", "billing")))
-	wantValue(t, s.admin, "SELECT count(*) FROM "+odd+".raftlock_arbiter", "1")
+	renewRecord(t, closing(t, arbiter.InSchema(arbiter.OpenSQL(d.driver, d.source, "orders"), `A ", b; --`)))
+	wantValue(t, s.admin, "SELECT count(*) FROM "+odd+".raftlock_arbiter", "2")
 	execAll(t, s.admin, "DROP SCHEMA "+odd+" CASCADE")
 
 	pooled := startBouncerForArbiter(t, d.source) + " default_query_exec_mode=exec"
@@ -200,10 +207,56 @@ func checkArbiterSchemasOnPostgreSQL(t *testing.T, d database) {
 	}
 	for _, tables := range [][]string{nil, {"public+"}, {"public+", "acme"}, {"public+", "acme+"}} {
 		s.reset(tables...)
-		s.wantRecordIn("public", arbiter.OpenSQL(d.driver, pooled, "billing"))
+		if tables != nil {
+			s.wantAmbiguous(arbiter.OpenSQL(d.driver, pooled, "billing"))
+		}
+		s.wantRecordIn("public", arbiter.InSchema(arbiter.OpenSQL(d.driver, pooled, "billing"), "public"))
 	}
 	s.reset("public+")
 	s.wantAmbiguous(s.shared(leaky))
+}
+
+// checkOneRecord has the ways in which one data source of PostgreSQL could lead to two rows.
+func (s schemas) checkOneRecord() {
+	pgx := func(path string) arbiter.Store {
+		return arbiter.OpenSQL("pgx", s.source+" search_path="+path, "billing")
+	}
+	bun := func(path string) arbiter.Store { // it applies the path with SET
+		return arbiter.OpenSQL("pg", bunURL(s.T, s.source)+"&search_path="+path, "billing")
+	}
+	for _, tables := range [][]string{{"acme+", "app"}, {"acme+", "app+"}} { // a migration has hidden the table
+		s.reset(tables...)
+		s.wantAmbiguous(pgx("app,acme"))
+	}
+	s.reset("acme+")
+	s.wantRecordIn("acme", pgx("app,acme"))
+
+	for _, open := range []func(string) arbiter.Store{pgx, bun} {
+		s.reset("public+") // where the first release has the row with bun's driver
+		s.wantAmbiguous(open("app"))
+		s.wantRecordIn("public", arbiter.InSchema(open("app"), "public"))
+
+		s.reset()
+		s.wantRecordIn("app", open("app"))
+		s.wantRecordIn("app", pgx("app"))
+		s.wantRecordIn("app", bun("app"))
+	}
+	s.reset("public+", "app+")
+	s.wantRecordIn("app", pgx("app"))
+	s.wantAmbiguous(bun("app"))
+
+	s.reset("acme") // the migration comes between an instance's first read and its first write
+	early := closing(s.T, pgx("app,acme"))
+	_, _, err := early.Load(s.Context())
+	must(s, err)
+	s.reset("acme", "app+")
+	wantErr(s, early.Swap(s.Context(), "", []byte("second")), arbiter.ErrConflict)
+	s.wantRecordIn("app", early)
+
+	s.reset()
+	execAll(s.T, s.admin, "CREATE ROLE team", "CREATE SCHEMA AUTHORIZATION team", "CREATE USER rotated IN ROLE team", "ALTER USER rotated SET role = team")
+	defer execAll(s.T, s.admin, "DROP SCHEMA team CASCADE")
+	s.wantRecordIn("team", arbiter.OpenSQL("pgx", s.source+" user=rotated", "billing"))
 }
 
 func checkArbiterSchemasOnMySQL(t *testing.T, source string) {

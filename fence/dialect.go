@@ -41,6 +41,7 @@ type statements struct {
 	// (name, token), returns the stored token, and does the work of lock if that is the caller's.
 	// In MySQL, it takes (name, token, name), and affects a row if it has stored the token. SQLite has none.
 	offer string
+	first string // (name, token) takes the place of offer in MySQL if the name has no row
 	queue string // (name) waits for others who store a token, but not for those who share one
 	try   string // (name) takes the lock of store; returns 0 or fails with isLocked if it would wait; optional
 	store string // (name, token) waits for those who share the token, and raises it
@@ -90,6 +91,7 @@ func mysqlStatements(table string) statements {
 		queue:  `INSERT INTO ` + runs + ` (name, due) VALUES (?, -1) ON DUPLICATE KEY UPDATE due = due`,
 		store:  `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?)` + orRaise,
 		try:    try,
+		first:  `/*M!100300 SET STATEMENT innodb_lock_wait_timeout = 0 FOR */ INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?)`,
 		offer:  `INSERT INTO ` + tokens + ` (name, token) SELECT ?, ? FROM (` + try + `) AS locked WHERE ` + hasNoWait + orRaise,
 		// Galera replicates no locks, and no update that changes nothing. Negating the token twice
 		// makes the transaction conflict with a new token on any node.

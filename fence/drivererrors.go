@@ -18,6 +18,9 @@ func isConflict(err error) bool {
 // isLocked reports whether NOWAIT has found a lock, in MariaDB or MySQL.
 func isLocked(err error) bool { return hasText(err, "Error 1205") || hasText(err, "Error 3572") }
 
+// isDuplicate reports whether a key exists already in MySQL.
+func isDuplicate(err error) bool { return hasText(err, "Error 1062") }
+
 func isGuardGone(err error) bool {
 	return errors.Is(err, sql.ErrTxDone) || hasState(err, "34000") || hasText(err, "Error 1305") || hasText(err, "no such savepoint")
 }

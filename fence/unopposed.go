@@ -52,9 +52,11 @@ func (c call) openOnOneConnection(ctx context.Context) (*transaction, error) {
 		if stored, err := c.check(greatest, err); err != nil || stored {
 			return err
 		}
-		wouldLockGap := c.dialect == MySQL && greatest == 0 // and block other names until the work ends
-		onlyLocalLocks := tx.session.galera()               // so a holder on another node could still commit
-		if c.singleCommit && !wouldLockGap && !onlyLocalLocks {
+		onlyLocalLocks := tx.session.galera() // so a holder on another node could still commit
+		switch {
+		case c.dialect == MySQL && greatest == 0:
+			return c.insertFirst(ctx, tx.conn)
+		case c.singleCommit && !onlyLocalLocks:
 			inside = append(inside, c)
 			return nil
 		}
@@ -76,6 +78,17 @@ func (c call) openOnOneConnection(ctx context.Context) (*transaction, error) {
 		}
 		return err
 	})
+}
+
+// insertFirst commits the first token of a name in MySQL. offer would lock the missing row, which is a gap
+// that other new names share, so their inserts would deadlock. store would wait for the work of another
+// caller who has been first. This waits only for one whose Check has inserted the row, and not yet committed.
+func (c call) insertFirst(ctx context.Context, r runner) error {
+	_, err := r.ExecContext(ctx, c.sql.first, c.name, c.token)
+	if err != nil && (isDuplicate(err) || isLocked(err) || isConflict(err)) {
+		return errBusy
+	}
+	return err
 }
 
 // offer stores a new token in MySQL or SQLite.

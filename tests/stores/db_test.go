@@ -32,6 +32,7 @@ var checks = []struct {
 	{"several names", checkSeveralNames, true},
 	{"successor waits", checkSuccessorWaits, true},
 	{"parallel", checkParallel, true},
+	{"new names", checkNewNames, true},
 	{"once", checkOnce, true},
 	{"once in parallel", checkOnceInParallel, true},
 	{"check", checkCheck, true},

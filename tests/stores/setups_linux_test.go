@@ -66,6 +66,7 @@ func TestPgBouncer(t *testing.T) {
 			for name, check := range map[string]func(*testing.T, *shop){
 				"outcomes": checkEveryOutcomeFences, "parallel": checkParallel, "once": checkOnceInParallel,
 				"ended early": checkEndedEarly, "check": checkCheckWaits, "names": checkNames, "rollout": checkRollout,
+				"new names": checkNewNames,
 			} {
 				t.Run(driver+"/"+name, func(t *testing.T) { check(t, d.open(t)) })
 			}
@@ -125,6 +126,7 @@ func checkGalera(t *testing.T, one, two database) {
 		"several names": checkSeveralNames, "successor waits": checkSuccessorWaits, "once": checkOnce, "once in parallel": checkOnceInParallel,
 		"ended early": checkEndedEarly, "DDL": checkDDLInMySQL, "check": checkCheck, "check waits": checkCheckWaits, "rollout": checkRollout,
 		"autocommit off": checkAutocommitOff, "no right to create": checkNoRightToCreate, "names": checkNames, "remembered token": checkRememberedToken,
+		"new names": checkNewNames,
 	} {
 		t.Run("one node/"+name, func(t *testing.T) { check(t, one.open(t)) })
 	}

@@ -3,6 +3,7 @@ package stores_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -142,6 +143,19 @@ func checkWhoStoresTheToken(t *testing.T, s *shop) {
 	must(t, s.Tx(s.ctx, "a", 2, order(1)))
 	wantStored(2)
 	wantErr(t, s.Tx(s.ctx, "a", 1, s.never), fence.ErrStale)
+}
+
+// checkNewNames gives each request a lock of its own, with consecutive names, as for new orders.
+func checkNewNames(t *testing.T, s *shop) {
+	const requests = 160
+	var last atomic.Int64
+	inParallel(func(int) {
+		for n := last.Add(1); n <= requests; n = last.Add(1) {
+			wantErr(t, s.Tx(s.ctx, fmt.Sprint("order/", 1000+n), n, nothing), nil)
+		}
+	})
+	s.wantRows("raftlock_fences", requests)
+	s.wantRows("raftlock_fences_runs", 0) // in MySQL, a call that has met a deadlock or a lock queues on a row of this table
 }
 
 // checkRememberedToken changes the token after a DB has committed it.

@@ -17,6 +17,7 @@ const tableName = "raftlock_arbiter"
 // instance cannot keep the row locked, and a connection pooler may send each to another session.
 type statements struct {
 	dialect fence.Dialect
+	table   string
 	schema  string
 	load    string // (name) returns whether the server is read-only, two NULLs, the version and the record
 	insert  string // (version, record, name)
@@ -66,6 +67,7 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 		return s, fmt.Errorf("arbiter: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
 	}
 	load := func(identity string) string { return `SELECT ` + readOnly + ` AS r, ` + identity + row + name }
+	s.table = table
 	s.load = load(`NULL AS p, NULL AS t`)
 	for _, columns := range identityColumns(dialect) {
 		s.loadWithPrimary = append(s.loadWithPrimary, load(columns))

@@ -37,7 +37,9 @@ import (
 // # The table
 //
 // The store needs the rights SELECT, INSERT and UPDATE on the table. It creates the table if that is
-// missing, or you apply [Schema].
+// missing, or you apply [Schema]. In PostgreSQL, a table that the store creates is closed to the roles
+// anon, anonymous, web_anon and authenticated, whatever the default privileges. The member logs a
+// warning if one of those, or PUBLIC, can use an existing table.
 //
 // The table belongs in the schema that a new connection selects: by its search_path, however that is set,
 // or as its MySQL database. The store names that schema in each statement. [InSchema] names another.

@@ -48,6 +48,7 @@ func SQL(db *sql.DB, dialect fence.Dialect, name string) Store {
 }
 
 // Schema returns the statement that creates the table of [OpenSQL] and [SQL], as a script for a migration tool.
+// If default privileges grant new tables to anonymous roles, add a REVOKE for those.
 func Schema(dialect fence.Dialect) (string, error) {
 	s, err := statementsOf(dialect, tableName)
 	if err != nil {
@@ -70,6 +71,7 @@ type sqlStore struct {
 	sql      atomic.Pointer[statements] // set by the first call that finds the table's schema
 	hasRow   atomic.Bool                // the table has had the row, so the choice of its schema is final
 	accepted atomic.Int32               // the index in loadWithPrimary of the statement that the server accepts
+	exposure atomic.Pointer[string]     // nil until it has been checked
 }
 
 func newSQLStore(pool pool, name string) *sqlStore {
@@ -209,7 +211,11 @@ func (s *sqlStore) runOn(ctx context.Context, conn *connection, q rowQuery) erro
 	if stmts.dialect == fence.MySQL {
 		run = withAutocommit(run)
 	}
-	return run(ctx, conn.Conn)
+	if err := run(ctx, conn.Conn); err != nil {
+		return err
+	}
+	s.checkExposure(ctx, conn.Conn, stmts)
+	return nil
 }
 
 // statements names the table with its schema, so that no later state of a session can redirect them.
@@ -247,7 +253,7 @@ func withTable(stmts *statements, q rowQuery) query {
 				return err
 			}
 			if isMissingTable(err) {
-				_, err := conn.ExecContext(ctx, stmts.schema)
+				err := createTable(ctx, conn, stmts)
 				if err != nil && !isCreateConflict(err) && !isRolledBack(err) {
 					return fmt.Errorf("create the missing table: %w", err)
 				}

@@ -61,11 +61,12 @@ func Schema(dialect Dialect, opts ...Option) (string, error) {
 
 // CreateTable creates the table of tokens and the table of [DB.Once], unless they exist.
 // Several processes may call it at the same time. If both tables exist, it needs no right to create any.
+// In PostgreSQL, a new table is closed to the roles anon, anonymous and web_anon, whatever the default privileges.
 func (d *DB) CreateTable(ctx context.Context) error {
 	if d.invalid != nil {
 		return d.invalid
 	}
-	for _, statement := range append([]string{d.sql.probe}, d.sql.schema...) {
+	for _, statement := range append([]string{d.sql.probe}, d.closedSchema(ctx)...) {
 		err := retry(ctx, isCreateConflict, func() error {
 			_, err := d.pool.ExecContext(ctx, statement)
 			return err

@@ -1,0 +1,59 @@
+package arbiter
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"fmt"
+	"strings"
+
+	"github.com/raftlock/raftlock/fence"
+)
+
+// visitorRoles selects the roles of PostgreSQL as which an HTTP API, such as that of Supabase, Neon or
+// PostgREST, runs the requests of its visitors. Anybody can sign up to be "authenticated".
+const visitorRoles = `SELECT rolname::text FROM pg_catalog.pg_roles
+	WHERE rolname IN ('anon', 'anonymous', 'web_anon', 'authenticated') AND rolname <> current_user`
+
+// createTable takes back what default privileges grant to visitors, in the same transaction. Other
+// grants stay, because the service may have several roles.
+func createTable(ctx context.Context, conn *sql.Conn, stmts *statements) error {
+	var visitors sql.NullString
+	if stmts.dialect == fence.PostgreSQL {
+		err := conn.QueryRowContext(ctx, `SELECT string_agg(rolname, ', ') FROM (`+visitorRoles+`) AS visitors`).Scan(&visitors)
+		if err != nil {
+			return err
+		}
+	}
+	statement := stmts.schema
+	if visitors.Valid {
+		create := strings.Replace(stmts.schema, " IF NOT EXISTS", "", 1) // the grants on another's table are not ours to change
+		tag := "$q" + rand.Text() + "$"                                  // a schema's name may have any other
+		statement = `DO ` + tag + ` BEGIN ` + create + `; REVOKE ALL ON ` + stmts.table + ` FROM ` + visitors.String + `; END ` + tag
+	}
+	_, err := conn.ExecContext(ctx, statement)
+	return err
+}
+
+// Exposure returns a warning if the table is open to visitors or to all roles. It returns "" until a call has succeeded.
+func (s *sqlStore) Exposure() string {
+	if warning := s.exposure.Load(); warning != nil {
+		return *warning
+	}
+	return ""
+}
+
+// checkExposure asks once. It only leads to a warning, so a server may refuse it.
+func (s *sqlStore) checkExposure(ctx context.Context, conn *sql.Conn, stmts *statements) {
+	if stmts.dialect != fence.PostgreSQL || !s.exposure.CompareAndSwap(nil, new("")) {
+		return
+	}
+	const query = `SELECT string_agg(rolname, ', ' ORDER BY rolname) FROM (` + visitorRoles + ` UNION ALL SELECT 'public') AS visitors, pg_catalog.pg_class c
+		WHERE c.oid = $1::text::regclass AND NOT c.relrowsecurity AND has_table_privilege(rolname::name, c.oid, 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')`
+	var roles sql.NullString
+	if conn.QueryRowContext(ctx, query, stmts.table).Scan(&roles) != nil || !roles.Valid {
+		return
+	}
+	s.exposure.Store(new(fmt.Sprintf("the arbiter's table is open to the roles %s, so their users may read the cluster's secret or delete the record;"+
+		" unless the service needs those grants, run: REVOKE ALL ON %s FROM %[1]s", roles.String, stmts.table)))
+}

@@ -1,0 +1,61 @@
+package stores_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/fence"
+)
+
+// The default privileges are those of a database with an HTTP API, and of a service with a second role.
+func TestNewTablesAreClosedToVisitors(t *testing.T) {
+	t.Parallel()
+	source := startPostgreSQL(t)
+	admin := connect(t, "pgx", source)
+	execAll(t, admin, "CREATE ROLE anon", "CREATE ROLE authenticated", "CREATE USER worker",
+		"ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, authenticated, worker")
+	wantAccess := func(role, table, want string) {
+		t.Helper()
+		wantValue(t, admin, "SELECT has_table_privilege('"+role+"', '"+table+"', 'SELECT, INSERT, UPDATE, DELETE, TRUNCATE')", want)
+	}
+	exposure := func(driver, source string) string {
+		store := closing(t, arbiter.OpenSQL(driver, source, "billing"))
+		renewRecord(t, store)
+		return store.(interface{ Exposure() string }).Exposure()
+	}
+	for driver, own := range map[string]string{"pgx": source, "postgres": source, "pg": bunURL(t, source)} {
+		execAll(t, admin, "DROP TABLE IF EXISTS raftlock_arbiter, raftlock_fences, raftlock_fences_runs")
+		fenced := fence.NewDB(connect(t, driver, own), fence.PostgreSQL)
+		inParallel(func(int) {
+			_, _, err := closing(t, arbiter.OpenSQL(driver, own, "billing")).Load(t.Context())
+			wantErr(t, err, nil)
+			wantErr(t, fenced.CreateTable(t.Context()), nil)
+		})
+		for _, table := range []string{"raftlock_arbiter", "raftlock_fences", "raftlock_fences_runs"} {
+			wantAccess("anon", table, "false")
+			wantAccess("worker", table, "true")
+		}
+		wantAccess("authenticated", "raftlock_arbiter", "false")
+		must(t, fence.NewDB(connect(t, "pgx", source+" user=worker"), fence.PostgreSQL).CreateTable(t.Context()))
+		if warning := exposure(driver, own) + exposure("pgx", source+" user=worker"); warning != "" {
+			t.Errorf("%s: a closed table gives the warning %q", driver, warning)
+		}
+
+		for _, role := range []string{"anon", "public"} {
+			execAll(t, admin, "GRANT SELECT ON raftlock_arbiter, raftlock_fences TO "+role)
+			_, cure, found := strings.Cut(exposure(driver, own), "run: ")
+			if !found {
+				t.Fatalf("%s: no warning about %s", driver, role)
+			}
+			execAll(t, admin, cure)
+			wantAccess("anon", "raftlock_arbiter", "false")
+			must(t, fenced.CreateTable(t.Context()))
+			wantAccess(role, "raftlock_fences", "true")
+		}
+	}
+	execAll(t, admin, "GRANT SELECT ON raftlock_arbiter TO anon", "ALTER TABLE raftlock_arbiter ENABLE ROW LEVEL SECURITY")
+	if warning := exposure("pgx", source); warning != "" {
+		t.Errorf("a table with row-level security gives the warning %q", warning)
+	}
+}

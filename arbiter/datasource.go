@@ -77,6 +77,11 @@ func (d dataSource) redact(err error) error {
 	return errors.New(text) // without the cause, which has the old text
 }
 
+func (d dataSource) isQuoted() bool {
+	opensWithQuote := len(d) > 1 && (d[0] == '"' || d[0] == '\'')
+	return opensWithQuote && d[len(d)-1] == d[0]
+}
+
 // sqliteFile returns the path and the options of a source for SQLite.
 func (d dataSource) sqliteFile() (string, url.Values) {
 	path, query, _ := strings.Cut(string(d), "?")

@@ -27,12 +27,14 @@ import (
 // it names. For credentials from elsewhere, use [OpenSQLConnector].
 //
 // source must lead to the primary: a read-only server is refused. The store keeps no state in a
-// server's session, so it works behind PgBouncer in transaction mode. There, turn off the prepared
-// statements of your driver, and keep a server connection free.
+// server's session, so it works behind PgBouncer in transaction mode, if that keeps a server connection
+// free. On its own connection, it turns off the prepared statements of pgx and lib/pq, unless source has
+// default_query_exec_mode or binary_parameters. Set those yourself for a wrapped driver or a connector.
 //
 // With SQLite, all instances run on one host and open the same file. A database in memory is refused.
 // SQLite has one writer at a time, so give the arbiter a file of its own if the application's
-// transactions can last longer than a few seconds.
+// transactions can last longer than a few seconds. If they share a file, give the application's source
+// the option _txlock=immediate. Otherwise a renewal fails a transaction that reads before it writes.
 //
 // # The table
 //
@@ -53,19 +55,23 @@ import (
 // search_path on such sessions, use InSchema.
 func OpenSQL(driverName, source, name string) Store {
 	from := dataSource(strings.TrimSpace(source))
-	open := func() (*sql.DB, error) { return sql.Open(driverName, string(from)) }
-	s := newOwnStore(ownPool{open: open, redact: from.redact, origin: fromSource}, name)
-	s.local = isSQLite(driverName)
+	var driverType string
+	if db, err := sql.Open(driverName, string(from)); err == nil { // otherwise, each call reports the error
+		driverType = typeOf(db.Driver())
+		_ = db.Close()
+	}
+	own := from.forPoolers(driverType)
+	open := func() (*sql.DB, error) { return sql.Open(driverName, string(own)) }
+	s := newOwnStore(ownPool{open: open, redact: own.redact, origin: fromSource}, name)
+	s.local = isSQLite(driverName) || isSQLite(driverType)
 	switch {
 	case !slices.Contains(sql.Drivers(), driverName):
 		s.invalid = errors.Join(s.invalid, unknownDriver(driverName))
 	case from == "":
 		s.invalid = errors.Join(s.invalid, errors.New("arbiter: the data source name is empty: check the variable that it comes from"))
+	case from.isQuoted() && !s.local:
+		s.invalid = errors.Join(s.invalid, errors.New("arbiter: the data source name is in quotes: remove them where the variable is set; Docker's --env-file keeps them"))
 	default:
-		if db, err := open(); err == nil { // otherwise, each call reports the error
-			s.local = s.local || isSQLite(typeOf(db.Driver()))
-			_ = db.Close()
-		}
 		if s.local && from.isInMemory() {
 			s.invalid = errors.Join(s.invalid, fmt.Errorf("arbiter: %w", errInMemory))
 		}

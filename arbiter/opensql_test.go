@@ -47,6 +47,7 @@ func TestOpenSQLRefusesBadArguments(t *testing.T) {
 		"not the name of a SQL driver":                  {arbiter.OpenSQL(source, "echo", "billing")},
 		"looks like a data source name":                 {arbiter.OpenSQL("echo", "billing", source)},
 		"data source name is empty":                     {arbiter.OpenSQL("echo", "", "billing"), arbiter.OpenSQL("renamed", " \r", "billing")},
+		"is in quotes":                                  {arbiter.OpenSQL("echo", `"`+source+`"`, "billing"), arbiter.OpenSQL("echo", "'"+source+"'\r", "billing")},
 		"the connector is nil":                          {arbiter.OpenSQLConnector(nil, "billing")},
 		"InSchema wants a store":                        {arbiter.InSchema(nil, "app"), arbiter.InSchema(arbiter.Kubernetes("billing"), "app")},
 		"SQLite has no schemas":                         {arbiter.InSchema(arbiter.OpenSQL("renamed", "a.db", "billing"), "app")},

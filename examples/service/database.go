@@ -14,8 +14,9 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// sqliteOptions let writers wait for each other.
-const sqliteOptions = "?_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
+// sqliteOptions let writers wait for each other. Without _txlock, a write of the arbiter would
+// fail a transaction that has read, and is about to write.
+const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
 
 // parseDatabaseURL has no default. If SQLite were one, replicas that lack the variable would each have
 // their own file, and so their own lock cluster.

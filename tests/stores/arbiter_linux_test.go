@@ -1,7 +1,9 @@
 package stores_test
 
 import (
+	"crypto/rand"
 	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -32,6 +34,11 @@ func TestArbiterOnPostgreSQL(t *testing.T) {
 	})
 	t.Run("PgBouncer", func(t *testing.T) {
 		source := startBouncerForArbiter(t, d.source)
+		_, dir, _ := strings.Cut(source, "host=")
+		for _, driver := range []string{"pgx", "postgres"} {
+			checkOpenSQLBehindPooler(t, driver, source)
+			checkOpenSQLBehindPooler(t, driver, "postgresql://postgres@/postgres?sslmode=disable&host="+dir)
+		}
 		checkOpenSQL(t, "pgx", source+" default_query_exec_mode=exec")
 		checkArbiter(t, database{dialect: d.dialect, driver: "pgx", source: source + " default_query_exec_mode=exec"})
 		checkArbiter(t, database{dialect: d.dialect, driver: "postgres", source: source + " binary_parameters=yes"})
@@ -80,6 +87,17 @@ func TestArbiterOnMariaDB(t *testing.T) {
 		execAll(t, admin, "SET GLOBAL read_only = 1")
 		defer execAll(t, admin, "SET GLOBAL read_only = 0")
 		wantReadOnly(t, d, connect(t, d.driver, d.source))
+	})
+}
+
+// checkOpenSQLBehindPooler has instances whose source has no option for a pooler.
+func checkOpenSQLBehindPooler(t *testing.T, driver, source string) {
+	inParallel(func(int) {
+		store := closing(t, arbiter.OpenSQL(driver, source, rand.Text()))
+		for range 3 {
+			_, version, err := store.Load(t.Context())
+			wantErr(t, errors.Join(err, store.Swap(t.Context(), version, []byte(rand.Text()))), nil)
+		}
 	})
 }
 

@@ -21,7 +21,8 @@ type statements struct {
 	schema  string
 	load    string // (name) returns whether the server is read-only, two NULLs, the version and the record
 	insert  string // (version, record, name)
-	update  string // (version, record, name, old version)
+	update  string // (version, head, n, name, old version) keeps the last n characters of the record after head
+	version string // (name)
 
 	loadWithPrimary []string // like load, with each of identityColumns for the NULLs
 }
@@ -32,7 +33,7 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 		create = `CREATE TABLE IF NOT EXISTS ` + table
 		row    = `, version, record FROM (SELECT 1 AS n) AS one LEFT JOIN ` + table + ` ON name = `
 		insert = `INSERT INTO ` + table + ` (version, record, name) `
-		update = `UPDATE ` + table + ` SET version = ?, record = ? WHERE name = ? AND version = ?`
+		update = `UPDATE ` + table + ` SET version = `
 		// With synchronous_commit off, a crash would undo a write that was acknowledged.
 		durable = `set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'on'), true) IS NOT NULL`
 	)
@@ -45,7 +46,7 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 			dialect: dialect,
 			schema:  create + ` (name TEXT COLLATE "C" PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
 			insert:  insert + `SELECT $1::text, $2::text, $3::text WHERE ` + durable + ` ON CONFLICT DO NOTHING`,
-			update:  `UPDATE ` + table + ` SET version = $1, record = $2 WHERE name = $3 AND version = $4 AND ` + durable,
+			update:  update + `$1, record = $2::text || right(record, $3::int) WHERE name = $4 AND version = $5 AND ` + durable,
 		}
 	case fence.MySQL:
 		readOnly, name = `concat(@@read_only) NOT IN ('0', 'OFF') OR @@innodb_read_only`, `?`
@@ -53,7 +54,7 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 			dialect: dialect,
 			schema:  create + ` (name VARBINARY(256) PRIMARY KEY, version VARBINARY(64) NOT NULL, record MEDIUMBLOB NOT NULL) ENGINE = InnoDB`,
 			insert:  insert + `VALUES (?, ?, ?)`, // IGNORE would also hide other errors
-			update:  update,
+			update:  update + `?, record = concat(?, right(record, ?)) WHERE name = ? AND version = ?`,
 		}
 	case fence.SQLite:
 		readOnly, name = `sqlite_version() IS NULL`, `?` // fails in the other dialects
@@ -61,13 +62,13 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 			dialect: dialect,
 			schema:  create + ` (name TEXT PRIMARY KEY, version TEXT NOT NULL, record TEXT NOT NULL)`,
 			insert:  insert + `VALUES (?, ?, ?) ON CONFLICT DO NOTHING`,
-			update:  update,
+			update:  update + `?, record = ? || substr(record, length(record) + 1 - ?) WHERE name = ? AND version = ?`,
 		}
 	default:
 		return s, fmt.Errorf("arbiter: unknown dialect %d: want fence.PostgreSQL, fence.MySQL or fence.SQLite", dialect)
 	}
 	load := func(identity string) string { return `SELECT ` + readOnly + ` AS r, ` + identity + row + name }
-	s.table = table
+	s.table, s.version = table, `SELECT version FROM `+table+` WHERE name = `+name
 	s.load = load(`NULL AS p, NULL AS t`)
 	for _, columns := range identityColumns(dialect) {
 		s.loadWithPrimary = append(s.loadWithPrimary, load(columns))

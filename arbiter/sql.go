@@ -68,15 +68,19 @@ type sqlStore struct {
 
 	formerLocation string
 
-	sql      atomic.Pointer[statements] // set by the first call that finds the table's schema
-	hasRow   atomic.Bool                // the table has had the row, so the choice of its schema is final
-	accepted atomic.Int32               // the index in loadWithPrimary of the statement that the server accepts
-	exposure atomic.Pointer[string]     // nil until it has been checked
+	sql      atomic.Pointer[statements]   // set by the first call that finds the table's schema
+	lastRead atomic.Pointer[storedRecord] // nil until the table has had the row, which makes the choice of its schema final
+	accepted atomic.Int32                 // the index in loadWithPrimary of the statement that the server accepts
+	exposure atomic.Pointer[string]       // nil until it has been checked
 }
+
+type storedRecord struct{ version, content string }
+
+const maxNameBytes = 256
 
 func newSQLStore(pool pool, name string) *sqlStore {
 	s := &sqlStore{reserve: reserve{pool: pool, idle: make(chan *connection, 1)}, name: name}
-	if name == "" || len(name) > 256 || !utf8.ValidString(name) || strings.Contains(name, "\x00") {
+	if name == "" || len(name) > maxNameBytes || !utf8.ValidString(name) || strings.Contains(name, "\x00") {
 		s.invalid = fmt.Errorf("arbiter: invalid name %.64q: want 1 to 256 bytes of UTF-8, without NUL", name)
 	}
 	return s
@@ -132,38 +136,24 @@ func (s *sqlStore) load(ctx context.Context, read func(context.Context, *sql.Con
 	if err != nil {
 		return row{}, err
 	}
-	if r.version.Valid {
-		s.hasRow.Store(true)
-	}
 	if r.version.Valid && r.version.String == "" {
 		return row{}, fmt.Errorf("%v has no version, so raftlock has not written it: delete the row, or use another name", s)
+	}
+	if r.version.Valid {
+		s.lastRead.Store(&storedRecord{r.version.String, string(r.record)})
 	}
 	return r, nil
 }
 
 func (s *sqlStore) Swap(ctx context.Context, version string, record []byte) error {
-	if version == "" && !s.hasRow.Load() {
+	w := write{name: s.name, version: version, next: rand.Text(), head: string(record)}
+	switch last := s.lastRead.Load(); {
+	case last == nil && version == "":
 		s.sql.Store(nil) // a migration may have added a table since, which instances that start now choose
+	case last != nil && last.version == version:
+		w.keepTail(last.content)
 	}
-	next, content := rand.Text(), string(record)
-	return s.do(ctx, "write", func(ctx context.Context, conn *sql.Conn, stmts *statements) error {
-		text, args := stmts.insert, []any{next, content, s.name}
-		if version != "" {
-			text, args = stmts.update, append(args, version)
-		}
-		result, err := conn.ExecContext(ctx, text, args...)
-		if matches(err, "Error 1062") { // MySQL's duplicate key
-			return ErrConflict
-		}
-		if err != nil {
-			return err
-		}
-		rows, err := result.RowsAffected()
-		if err == nil && rows == 0 {
-			return ErrConflict
-		}
-		return err
-	})
+	return s.do(ctx, "write", w.run)
 }
 
 type query func(context.Context, *sql.Conn) error

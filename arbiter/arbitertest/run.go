@@ -152,6 +152,7 @@ func checkContent(t *trial) {
 	version := ""
 	for _, record := range []string{
 		"x", "X", " x \n", `'; -- "\x41" \\ $1 ? %s <&>`, "\x01\t\r\n\x7f é 鍵 🔒 \u2028",
+		"é, and the same end", "è, and the same end", "the same end", "at the same end",
 		strings.Repeat("a", arbiter.MaxRecordBytes), strings.Repeat("\x01", arbiter.MaxRecordBytes), "short again",
 	} {
 		version = t.swap(version, record)

@@ -41,6 +41,7 @@ func checkArbiter(t *testing.T, d database) {
 			must(t, openArbiter(t, d, pool, name).Swap(t.Context(), "", []byte("first")))
 		}
 	})
+	t.Run("row of finished work", func(t *testing.T) { checkWorkRow(t, d, pool) })
 	t.Run("exhausted pool", func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
@@ -73,6 +74,39 @@ func checkArbiter(t *testing.T, d database) {
 		wantText(t, err, "the columns of arbiter.Schema")
 		execAll(t, pool, "DROP TABLE raftlock_arbiter")
 	})
+}
+
+func checkWorkRow(t *testing.T, d database, pool *sql.DB) {
+	for _, name := range []string{"jobs", strings.Repeat("j", 255) + "1", strings.Repeat("j", 255) + "2"} {
+		store := openArbiter(t, d, pool, name)
+		row := store.(interface {
+			LoadWork(context.Context) ([]byte, error)
+			WorkVersion(context.Context) (string, error)
+			SwapWork(context.Context, string, []byte) (string, error)
+		})
+		must(t, store.Swap(t.Context(), "", []byte("record")))
+		var version, content string
+		for _, next := range []string{"first", strings.Repeat("é", arbiter.MaxRecordBytes/2), "last"} {
+			work, err := row.LoadWork(t.Context())
+			must(t, err)
+			current, err := row.WorkVersion(t.Context())
+			if must(t, err); string(work) != content || current != version {
+				t.Fatalf("the row has %.20q with version %q, want %.20q with %q", work, current, content, version)
+			}
+			version, err = row.SwapWork(t.Context(), current, []byte(next))
+			must(t, err)
+			_, err = row.SwapWork(t.Context(), current, []byte("late"))
+			wantErr(t, err, arbiter.ErrConflict)
+			content = next
+		}
+		if record, _, err := store.Load(t.Context()); string(record) != "record" {
+			t.Errorf("the record is %.20q, %v", record, err)
+		}
+	}
+	var work string // the row's name is a stored format
+	if must(t, pool.QueryRow("SELECT record FROM raftlock_arbiter WHERE name = 'raftlock:work:jobs'").Scan(&work)); work != "last" {
+		t.Errorf("the row has %.20q", work)
+	}
 }
 
 func arbiterConforms(t *testing.T, d database, pool *sql.DB) {

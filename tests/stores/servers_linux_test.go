@@ -89,13 +89,14 @@ func (s *server) start(cmd *exec.Cmd, stop os.Signal, ping func() error) {
 func startPostgreSQL(t testing.TB) string { return startPostgreSQLAt(t, "", "5432") }
 
 // startPostgreSQLAt also listens on host, unless that is empty.
-func startPostgreSQLAt(t testing.TB, host, port string) string {
+func startPostgreSQLAt(t testing.TB, host, port string, args ...string) string {
 	const bin = "/usr/lib/postgresql/*/bin/"
 	s := newServer(t)
 	s.run(bin+"initdb", "--no-sync", "--no-locale", "-E", "UTF8", "-A", "trust", "-U", "postgres", "data")
 	source := "user=postgres dbname=postgres sslmode=disable port=" + port + " host=" + cmp.Or(host, s.dir)
 	_, fsync := t.(*testing.B)
-	s.start(s.command(bin+"postgres", "-D", "data", fmt.Sprint("--fsync=", fsync), "-h", host, "-p", port, "-k", s.dir), syscall.SIGINT, connect(t, "postgres", source).Ping)
+	args = append([]string{"-D", "data", fmt.Sprint("--fsync=", fsync), "-h", host, "-p", port, "-k", s.dir}, args...)
+	s.start(s.command(bin+"postgres", args...), syscall.SIGINT, connect(t, "postgres", source).Ping)
 	return source
 }
 

@@ -70,11 +70,15 @@ func listenWithoutJoin(cfg *Config) (net.Listener, error) {
 	return net.Listen("tcp", net.JoinHostPort(host, "0"))
 }
 
-// openScratch sets DataDir to a directory that goes away with the member.
+// openScratch sets DataDir to a directory that goes away with the member, unless the next start needs its log.
 func (a *assembly) openScratch() error {
 	cfg, location := a.cfg, ""
 	if store, ok := cfg.Arbiter.(sqlStore); ok {
 		location = store.Location()
+	}
+	formerLocation := location
+	if store, ok := cfg.Arbiter.(interface{ FormerLocation() string }); ok {
+		formerLocation = store.FormerLocation()
 	}
 	record := sync.OnceValues(func() ([]byte, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), adoptLimit)
@@ -89,14 +93,37 @@ func (a *assembly) openScratch() error {
 		data, err := record()
 		return err != nil || instance.BelongsTo(state, data) // the database may have been made anew
 	}
-	// The host's name keeps machines apart that share a home directory.
-	name := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", hostName(), location, cfg.ClusterName, cfg.Name))
-	scratch, err := walstore.OpenScratch(walstore.ScratchPlaces(), hex.EncodeToString(name[:8]), adopts)
+	scratch, err := walstore.OpenScratch(walstore.ScratchConfig{
+		Machine: walstore.ThisMachine(), Name: "v2-" + cfg.scratchName(location), FormerName: cfg.scratchName(formerLocation),
+		Adopts: adopts, Store: a.storeConfig(),
+	})
 	if err != nil {
 		return fmt.Errorf("config: DataDir: no default place is writable, so set DataDir (RAFTLOCK_DATA_DIR) to a directory that is, or mount one at %s: %w", os.TempDir(), err)
 	}
 	cfg.DataDir, a.scratch = scratch.Dir(), scratch
 	return nil
+}
+
+// scratchName has the host's name, which keeps machines apart that share a home directory.
+func (c *Config) scratchName(location string) string {
+	name := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", hostName(), location, c.ClusterName, c.Name))
+	return hex.EncodeToString(name[:8])
+}
+
+// openDisk opens DataDir, or else the default directory.
+func (a *assembly) openDisk() (disk instance.Disk, err error) {
+	if a.cfg.DataDir != "" {
+		disk, err = walstore.OpenInstanceDir(a.storeConfig())
+	} else {
+		if err := a.openScratch(); err != nil {
+			return nil, err
+		}
+		disk, err = a.scratch.OpenInstanceDir()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("open data directory: %w", err)
+	}
+	return disk, nil
 }
 
 // storedSecret is instance.Config.Secret.

@@ -45,7 +45,7 @@ func useCache(t *testing.T) string {
 	for _, variable := range []string{"HOME", "XDG_CACHE_HOME", "LocalAppData"} {
 		t.Setenv(variable, home)
 	}
-	return walstore.ScratchPlaces()[0]
+	return walstore.ThisMachine().Places[0]
 }
 
 // onlyArbiter has a short grace period, for a quick bootstrap.
@@ -150,7 +150,7 @@ func TestRestartAdoptsOnlyItsPredecessorsDirectory(t *testing.T) {
 	// kill leaves a copy of the directory, as it is between two writes.
 	kill := func() {
 		dir := filepath.Dir(first.scratch.Dir())
-		for _, name := range []string{"owner", filepath.Join("data", "instance", "state.json")} {
+		for _, name := range []string{"owner", "sync", filepath.Join("data", "instance", "state.json")} {
 			to := filepath.Join(dir+"-killed", name)
 			text, _ := os.ReadFile(filepath.Join(dir, name)) // Windows reads no locked file
 			if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o700), os.WriteFile(to, text, 0o600)); err != nil {

@@ -34,10 +34,13 @@ type Config struct {
 	// --- Every instance ---
 
 	// DataDir is this instance's data directory. It must not be shared, and is created if it does
-	// not exist. With an Arbiter, the default is a private directory in the user's cache or temporary
-	// directory, which Close removes. Otherwise it is required. With Join, it may be ephemeral storage; see Ephemeral. In the other
-	// modes it must be persistent; see [raftlock.ErrDiskLost] and Readmit. A relative path is
-	// resolved against the working directory at startup.
+	// not exist. It is required without an Arbiter. With Join, it may be ephemeral storage; see
+	// Ephemeral. In the other modes it must be persistent; see [raftlock.ErrDiskLost] and Readmit. A
+	// relative path is resolved against the working directory at startup.
+	//
+	// With an Arbiter, the default is a private directory in the user's cache or temporary directory.
+	// Close removes it, unless the cluster still needs its log. On Linux, only a single voter syncs
+	// that log, so the others discard theirs after a power cut. A DataDir that you set is always synced.
 	//
 	// Keep its mode at 0700, because any user who can read the directory can lock it and prevent
 	// the member from starting. Stop a member before you replace its directory. Otherwise closing

@@ -12,7 +12,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
-	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/join/instance"
@@ -41,14 +40,9 @@ func openJoined(a *assembly) (core, error) {
 	if err := cfg.checkOwnCertificate(a.certs); err != nil {
 		return nil, err
 	}
-	if cfg.DataDir == "" {
-		if err := a.openScratch(); err != nil {
-			return nil, err
-		}
-	}
-	disk, err := walstore.OpenInstanceDir(a.storeConfig())
+	disk, err := a.openDisk()
 	if err != nil {
-		return nil, fmt.Errorf("open data directory: %w", err)
+		return nil, err
 	}
 	a.opened = append(a.opened, disk)
 	node, transport, err := a.nodeConfig(maxInstanceConns)

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // etcd's code allocates the next segment ahead, and gives up for good at the first failure.
@@ -23,6 +24,9 @@ func (s *Store) prepareWrite() error {
 	}
 	if s.allocationFailed.Load() && s.hasRoomForSegment() {
 		return s.reopenWAL(s.newest())
+	}
+	if s.unsynced.Load() {
+		s.wal.SetUnsafeNoFsync()
 	}
 	return nil
 }
@@ -53,31 +57,48 @@ func (s *Store) hasRoomForSegment() bool {
 
 // reopenWAL opens the log again at a snapshot. It waits while descriptors are lacking.
 func (s *Store) reopenWAL(base mark) error {
-	if err := s.fds.retry(func() error { return s.tryReopenWAL(base) }); err != nil {
+	if _, err := s.reopenAt(base); err != nil {
 		return err
 	}
 	s.log.Info("wal: segment preallocation works again")
 	return nil
 }
 
+// reread opens the log again, and returns its entries after the newest snapshot. An error is final.
+func (s *Store) reread() ([]*raftpb.Entry, error) {
+	if err := s.usable(); err != nil || s.wal == nil {
+		return nil, err
+	}
+	entries, err := s.reopenAt(s.newest())
+	return entries, s.final(err)
+}
+
+func (s *Store) reopenAt(base mark) (entries []*raftpb.Entry, err error) {
+	err = s.fds.retry(func() error {
+		entries, err = s.tryReopenWAL(base)
+		return err
+	})
+	return entries, err
+}
+
 // walDescriptors is how many descriptors the log needs besides those of its segments.
 const walDescriptors = 3
 
-func (s *Store) tryReopenWAL(base mark) error {
+func (s *Store) tryReopenWAL(base mark) ([]*raftpb.Entry, error) {
 	if err := s.closeWAL(); err != nil {
-		return err
+		return nil, err
 	}
 	segments, err := listSegments(s.walDir())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// etcd's code leaves files open if it lacks its last descriptor, so it must not try in vain.
 	if err := errors.Join(s.removeAllocated(), probeDescriptors(s.dir, len(segments)+walDescriptors)); err != nil {
-		return err
+		return nil, err
 	}
-	_, err = s.readWAL(base)
+	entries, err := s.readWAL(base)
 	if s.wal == nil && lacksDescriptors(err) {
 		runtime.GC() // the host was faster than the probe; only finalizers unlock those files
 	}
-	return err
+	return entries, err
 }

@@ -141,6 +141,13 @@
 // also until the garbage collector has run. If it cannot sync the name of a new log,
 // its goroutine and one allocated segment stay until the process ends.
 //
+// # Scratch directories
+//
+// All of the above assumes that writes are synced. An instance without a directory of its own gets a
+// Scratch, whose log may be left to the page cache (scratchdir.go). A mark beside the data then names
+// the boot, and no later boot loads that log (scratch.go). The only voter syncs, and also keeps a
+// mirror in shared memory (mirror.go).
+//
 // # Two exceptions to a library's manners
 //
 // Both are the WAL package's, and why nothing but package embed wires this one

@@ -54,6 +54,10 @@ func loadInstanceState(dir string) ([]byte, error) {
 	} else if err != nil {
 		return nil, advise(err)
 	}
+	return decodeInstanceState(path, file)
+}
+
+func decodeInstanceState(path string, file []byte) ([]byte, error) {
 	var wrapper identityFile
 	switch {
 	case json.Unmarshal(file, &wrapper) != nil || wrapper.Checksum != identityChecksum(wrapper.Format, wrapper.Identity):
@@ -74,8 +78,10 @@ func (d *InstanceDir) Save(state []byte, needsMandate bool) error {
 	if err != nil {
 		return err
 	}
-	return advise(d.own.replaceFile(filepath.Join(d.own.dir, instanceStateName), file))
+	return advise(d.own.replaceFile(d.statePath(), file))
 }
+
+func (d *InstanceDir) statePath() string { return filepath.Join(d.own.dir, instanceStateName) }
 
 // Member returns the name of the stored member. It does not take a damaged directory for an empty one.
 func (d *InstanceDir) Member() (string, error) {
@@ -94,7 +100,9 @@ func (d *InstanceDir) Member() (string, error) {
 const startDescriptors = 8
 
 // Open opens the member's storage. It first waits for descriptors, because Load and Join cannot.
-func (d *InstanceDir) Open() (raftlock.Storage, error) {
+func (d *InstanceDir) Open() (raftlock.Storage, error) { return d.open() }
+
+func (d *InstanceDir) open() (*Store, error) {
 	if err := d.fds.retry(func() error { return probeDescriptors(d.cfg.Dir, startDescriptors) }); err != nil {
 		return nil, err
 	}

@@ -201,5 +201,8 @@ func (s *Store) remove(path string) error {
 }
 
 func (s *Store) syncDir(dir string) error {
+	if s.unsynced.Load() {
+		return nil
+	}
 	return s.do("sync "+filepath.Base(dir), func() error { return syncDir(dir) })
 }

@@ -56,6 +56,8 @@ type Config struct {
 	// Pause is called while the process has no file descriptor for a step. It waits for a moment, and
 	// reports whether to try again. If it does not, or is nil, the call fails.
 	Pause func() bool
+
+	check func(io.Reader) (*raftpb.SnapshotMetadata, error) // tests replace Store.check
 }
 
 // Store is a raftlock.Storage in a directory. That says which calls may run
@@ -77,6 +79,7 @@ type Store struct {
 	released []segment          // the first ones of wal, which nothing needs any more
 
 	allocationFailed atomic.Bool // wal has no next segment: see prepareWrite
+	unsynced         atomic.Bool // the log and the names of files are left to the page cache: see ScratchDir
 
 	// check judges a snapshot file from its beginning to its end.
 	check func(io.Reader) (*raftpb.SnapshotMetadata, error)
@@ -135,6 +138,9 @@ func openDir(cfg Config) (*Store, error) {
 		fds:   descriptors{cfg.Pause, cfg.Logger},
 		check: checkSnapshot,
 		trace: func(string) {},
+	}
+	if cfg.check != nil {
+		s.check = cfg.check
 	}
 	s.zap = newZap(cfg.Logger, &s.allocationFailed)
 	return s, nil

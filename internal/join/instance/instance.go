@@ -217,6 +217,9 @@ func (in *Instance) turn() error {
 	if err := cmp.Or(in.flush(), k.refuseCopy()); err != nil { // a cluster is on disk before it is used
 		return err
 	}
+	if err := in.tellDiskIfAlone(&k); err != nil {
+		return err
+	}
 	in.choosePolls(&k)
 	in.tunnels.Follow(k.Address, k.tunnelEnds())
 	voters, _ := in.Voters()
@@ -303,7 +306,7 @@ func (in *Instance) release() error {
 	errs = append(errs, in.cfg.Transport.Close())
 	in.life.Wait()
 	if err := in.markClosed(); err != nil {
-		in.log.Warn("failed to mark the arbiter's record as closed; the next start waits for the grace period", "error", err)
+		in.log.Warn("failed to mark the arbiter's record as closed; a start without this data directory waits for the grace period", "error", err)
 	}
-	return errors.Join(append(errs, in.closeArbiter(), in.cfg.Disk.Close())...)
+	return errors.Join(append(errs, in.closeArbiter(), in.keepNeededLog(), in.cfg.Disk.Close())...)
 }

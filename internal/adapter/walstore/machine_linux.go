@@ -1,0 +1,45 @@
+package walstore
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"golang.org/x/sys/unix"
+)
+
+// bootID is "" if the system hides it.
+func bootID() string {
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id))
+}
+
+// isOnVolume reports whether a path, which need not exist yet, is outside the root's file system.
+func isOnVolume(path string) bool {
+	var root, found unix.Stat_t
+	for unix.Stat(path, &found) != nil && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+	return unix.Stat("/", &root) == nil && root.Dev != found.Dev
+}
+
+// keepCleanerOut takes a flock, until admit is called. systemd-tmpfiles removes old files, also open
+// and locked ones, but it skips such a directory. Not all file systems can lock a directory.
+func keepCleanerOut(dir string) (admit func() error, _ error) {
+	file, err := os.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	_, err = lockSoon(func() (none struct{}, _ error) {
+		if errors.Is(unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK) {
+			return none, fileutil.ErrLocked // the cleaner is in there
+		}
+		return none, nil
+	})
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file.Close, nil
+}

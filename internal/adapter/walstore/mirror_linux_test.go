@@ -1,0 +1,137 @@
+package walstore
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/storagetest"
+)
+
+// nextContainer is a machine with the same shared memory, in which the dead process's directory is missing.
+func nextContainer(tb testing.TB, cfg *ScratchConfig, dead *tenant) *tenant {
+	tb.Helper()
+	dead.crash()
+	must(tb, os.RemoveAll(cfg.Places[0]))
+	return moveIn(tb, cfg)
+}
+
+func TestMirrorHasEachAcknowledgedOperation(t *testing.T) {
+	life := newScenario(t, 15)
+	for _, every := range []int{1, 7} { // a restore begins the mirror anew
+		cfg := newLinuxMachine(t)
+		p := moveIn(t, cfg)
+		for done, op := range life.ops {
+			must(t, op.do(p.storage))
+			if done%every != 1%every || done == 0 { // only a member has a mirror
+				continue
+			}
+			if p = nextContainer(t, cfg, p); condense(p.found) != life.after[done+1] {
+				t.Fatalf("after %q: restored\n%s\nwant\n%s", op.name, condense(p.found), life.after[done+1])
+			}
+		}
+	}
+}
+
+func TestMirrorExistsOnlyWhileItIsComplete(t *testing.T) {
+	for name, c := range map[string]struct {
+		then func(*testing.T, *ScratchConfig, *tenant)
+		want int
+	}{
+		"an entry is replaced": {func(t *testing.T, _ *ScratchConfig, p *tenant) { p.write(t, 3, "lost"); p.write(t, 2, "other") }, 1},
+		"another voter joins":  {func(t *testing.T, _ *ScratchConfig, p *tenant) { must(t, p.SetAlone(false)); p.write(t, 3, "more") }, 0},
+		"it is alone again": {func(t *testing.T, _ *ScratchConfig, p *tenant) {
+			must(t, p.SetAlone(false))
+			p.write(t, 3, "more")
+			must(t, p.SetAlone(true))
+		}, 2},
+		"the log outgrows it": {func(t *testing.T, _ *ScratchConfig, p *tenant) { p.outgrowMirror(t) }, 0},
+		"a snapshot makes room": {func(t *testing.T, _ *ScratchConfig, p *tenant) {
+			p.outgrowMirror(t)
+			storagetest.Commit(t, p.storage, storagetest.Meta(3, 2), "small")
+			must(t, p.storage.SaveSnapshot(storagetest.Meta(3, 2)))
+		}, 1},
+		"the table outgrows it": {func(t *testing.T, _ *ScratchConfig, p *tenant) {
+			storagetest.Commit(t, p.storage, storagetest.Meta(2, 2), strings.Repeat("x", mirrorLimit/2))
+			must(t, p.storage.SaveSnapshot(storagetest.Meta(2, 2)))
+			must(t, p.storage.Append(nil, storagetest.Entries(2, 3, "more")))
+		}, 0},
+		"the member is erased":  {func(t *testing.T, _ *ScratchConfig, p *tenant) { must(t, p.storage.Close()); must(t, p.Erase()) }, 0},
+		"it stops":              {func(t *testing.T, _ *ScratchConfig, p *tenant) { p.stop(t, false) }, 0},
+		"it stops, and is kept": {func(t *testing.T, _ *ScratchConfig, p *tenant) { p.stop(t, true) }, 1},
+		"the machine reboots":   {func(_ *testing.T, cfg *ScratchConfig, _ *tenant) { cfg.Boot = "second" }, 0},
+		"the state changes":     {func(t *testing.T, _ *ScratchConfig, p *tenant) { must(t, p.Save([]byte(`{"id":"8"}`), true)) }, 0},
+		"it dies within a write": {func(t *testing.T, _ *ScratchConfig, p *tenant) {
+			p.write(t, 3, "torn")
+			must(t, p.mirror.file.Truncate(p.mirror.size-1))
+		}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := newLinuxMachine(t)
+			p := startMember(t, cfg)
+			c.then(t, cfg, p)
+			nextContainer(t, cfg, p).requireEntries(t, c.want)
+		})
+	}
+}
+
+// outgrowMirror writes the entries 3 and 4.
+func (p *tenant) outgrowMirror(tb testing.TB) {
+	p.mirror.size = mirrorLimit
+	p.write(tb, 3, "too much")
+	p.write(tb, 4, "more")
+}
+
+func TestMemberNeedsNoSharedMemory(t *testing.T) {
+	cfg := newLinuxMachine(t)
+	must(t, os.WriteFile(cfg.Memory, nil, 0o600))
+	startMember(t, cfg).crash()
+	moveIn(t, cfg).requireEntries(t, 1)
+}
+
+func TestDirectoryAndItsMirrorNeverBothGoOn(t *testing.T) {
+	t.Run("the directory is in another home", func(t *testing.T) {
+		cfg := newLinuxMachine(t)
+		first := startMember(t, cfg)
+		first.crash()
+		other := *cfg
+		other.Places = cfg.Places[1:]
+		if second := moveIn(t, &other); second.cfg.Dir != first.cfg.Dir {
+			t.Errorf("it has restored the mirror in %s", second.cfg.Dir)
+		}
+	})
+	t.Run("the directory is out of sight", func(t *testing.T) {
+		cfg := newLinuxMachine(t)
+		startMember(t, cfg).crash()
+		volume := cfg.Places[0] + "-volume"
+		must(t, os.Rename(cfg.Places[0], volume))
+		second := moveIn(t, cfg)
+		second.requireEntries(t, 1)
+		second.stop(t, false)
+		cfg.Places = []string{volume}
+		moveIn(t, cfg).requireEntries(t, 0)
+	})
+	t.Run("the directory is adopted", func(t *testing.T) {
+		cfg := newLinuxMachine(t)
+		startMember(t, cfg).crash()
+		s, err := OpenScratch(*cfg)
+		must(t, err)
+		must(t, s.Close())
+		moveIn(t, cfg).requireEntries(t, 0)
+	})
+}
+
+func TestMirrorOfVersion1IsRestored(t *testing.T) {
+	cfg := newLinuxMachine(t)
+	fixture, err := os.ReadFile("testdata/mirror-version1")
+	must(t, err)
+	dir := filepath.Join(cfg.Memory, "new-1")
+	must(t, os.MkdirAll(dir, 0o700))
+	must(t, os.WriteFile(filepath.Join(dir, "owner"), nil, 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "data"), fixture, 0o600))
+	found := moveIn(t, cfg).found
+	if got := strings.Join(dataOf(found), " "); got != "second third" || found.Snapshot.GetIndex() != 2 || found.Hard.GetTerm() != 3 || found.Hard.GetVote() != 7 {
+		t.Errorf("restored %s", storagetest.Text(found))
+	}
+}

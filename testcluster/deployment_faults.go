@@ -23,6 +23,18 @@ func (d *Deployment) HangDisk(i *Instance) {
 // MendDisk undoes DelayDisk and HangDisk.
 func (d *Deployment) MendDisk(i *Instance) { i.disk.faults.mend() }
 
+// CutPower is like Kill, for the machines of the instances. With an arbiter, their disks behave like
+// the default data directory: Restart finds an empty one, unless the instance was the only voter.
+// Without an arbiter, they keep all that was written.
+func (d *Deployment) CutPower(instances ...*Instance) {
+	d.Kill(instances...)
+	for _, i := range instances {
+		if d.cfg.Arbiter {
+			i.disk.reboot()
+		}
+	}
+}
+
 // Pause freezes an instance, like SIGSTOP, until Resume, Stop or Kill is called. The instance sends
 // and writes nothing, but its connections stay open. Its client's calls neither start nor return,
 // and its holders neither renew their locks nor notice an expiry. The timeouts of calls in progress

@@ -149,6 +149,11 @@ func (u *unattended) strike() {
 		u.Arbiter().LoseAnswers(u.dice.Float64(), 3*u.span())
 	case 12:
 		u.stall(some[0])
+	case 13:
+		u.end(u.CutPower, some...)
+		for _, i := range some {
+			u.adopt(u.Restart(i))
+		}
 	}
 	if u.dice.IntN(3) > 0 {
 		u.fill()

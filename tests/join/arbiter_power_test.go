@@ -1,0 +1,71 @@
+package join
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// rebootAll returns the instances that start after a power cut.
+func (s *site) rebootAll(instances ...*testcluster.Instance) (next []*testcluster.Instance) {
+	s.CutPower(instances...)
+	for _, i := range instances {
+		next = append(next, s.Restart(i))
+	}
+	return next
+}
+
+func TestPowerCutGivesNoLockASecondHolder(t *testing.T) {
+	mostlyIdle(t)
+	for _, c := range []struct {
+		instances, cut int
+		keepsLocks     bool
+	}{{1, 1, true}, {2, 1, true}, {3, 1, true}, {2, 2, false}, {3, 2, false}, {3, 3, false}} {
+		t.Run(fmt.Sprint(c.cut, " of ", c.instances), func(t *testing.T) {
+			t.Parallel()
+			arbitrated(t, c.instances, func(t *testing.T, s *site) {
+				held, err := client.Hold(t.Context(), s.remote, "held")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer held.Release(t.Context()) // it may be lost
+				next, limit := s.rebootAll(s.Settle()[:c.cut]...), healTime
+				if c.keepsLocks {
+					limit = 15 * time.Second
+				}
+				s.grantsWithin(limit, next[0].Client())
+				s.Settle()
+				_, err = next[0].Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "held", ClientID: "second"})
+				if isHeld := errors.Is(err, client.ErrLockHeld); isHeld != c.keepsLocks || isHeld != (held.Err() == nil) {
+					t.Errorf("its holder has %v, and a second one %v", held.Err(), err)
+				}
+			})
+		})
+	}
+}
+
+func TestLastOfThreeSurvivesAPowerCut(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 3, func(t *testing.T, s *site) {
+		s.Stop(s.Settle()[:2]...)
+		time.Sleep(time.Second)
+		s.grantsWithin(5*time.Second, s.rebootAll(s.Instances()...)[0].Client())
+	})
+}
+
+// A machine that shuts down may stop its database first.
+func TestVotersThatStopWithoutTheirArbiterKeepTheirLogsAcrossAReboot(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 3, func(t *testing.T, s *site) {
+		all := s.Instances()
+		s.Arbiter().Down()
+		s.Stop(all...)
+		next := s.rebootAll(all...)
+		s.Arbiter().Heal()
+		s.grantsWithin(10*time.Second, next[0].Client())
+	})
+}

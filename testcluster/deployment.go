@@ -8,10 +8,12 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -19,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/internal/join/instance"
 	"github.com/raftlock/raftlock/internal/join/operator"
 	"github.com/raftlock/raftlock/internal/join/protocol"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 	"github.com/raftlock/raftlock/metrics"
 )
@@ -60,6 +63,8 @@ type DeploymentConfig struct {
 // Call its methods from the test's goroutine. The test's cleanup stops all instances, and checks
 // their clients' calls against the rules of package history.
 type Deployment struct {
+	deploymentHookCarrier
+
 	tb       testing.TB
 	cfg      DeploymentConfig
 	network  *memnet.Network
@@ -72,6 +77,8 @@ type Deployment struct {
 	arbiter  *Arbiter
 	ending   sync.WaitGroup
 	serve    func(context.Context, *Instance) error // nil without Serve
+
+	hidesPrimary bool // see deploymentHooks
 
 	mu          sync.Mutex
 	listed      map[string]listing // by address
@@ -93,7 +100,8 @@ type Instance struct {
 	process   *process
 	port      *clientPort
 	recorder  *deploymentHistory
-	service   *service // nil without Serve
+	service   *service     // nil without Serve
+	skew      atomic.Int64 // of the wall clock in its stamps of the arbiter's record
 }
 
 // Name returns the instance's generated name.
@@ -148,6 +156,7 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 		tb.Fatalf("testcluster: WithoutJoin requires Arbiter")
 	}
 	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: newDeploymentHistory(), listed: map[string]listing{}}
+	d.deploymentHookCarrier = clusterhooks.CarryDeployment(deploymentHooks{d})
 	d.front = &front{doors: map[string]*door{}}
 	d.arbiter = &Arbiter{dice: dice(cfg.Seed, "arbiter", "")}
 	tb.Cleanup(func() {
@@ -206,6 +215,10 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 			cfg.Resolve = nil
 		}
 		cfg.Arbiter, cfg.ArbiterGrace, cfg.Audit = arbiterLink{d.arbiter, i}, d.cfg.ArbiterGrace, slog.New(takeoverLog{log, d.recorder})
+		cfg.WallClock = func() time.Time { return time.Now().Add(time.Duration(i.skew.Load())) }
+		if d.hidesPrimary {
+			cfg.Arbiter = struct{ arbiter.Store }{cfg.Arbiter}
+		}
 	}
 	var err error
 	if i.core, err = instance.Open(cfg); err != nil {

@@ -23,6 +23,8 @@ type Arbiter struct {
 	version  string
 	writes   int
 	requests int
+	primary  int           // counts the restores
+	skew     time.Duration // of its clock
 	dice     *rand.Rand
 	faults   arbiterFaults
 }
@@ -85,12 +87,15 @@ func (a *Arbiter) Heal() { a.change(func() { a.faults = arbiterFaults{} }) }
 func (a *Arbiter) Delete() { a.change(func() { a.record, a.version = nil, "" }) }
 
 // Backup returns a function that rolls the record and its version back to their current state, like
-// the restore of a database.
-func (a *Arbiter) Backup() (restore func()) {
+// the restore of a database, or the promotion of a replica that lacks the later writes. The arbiter then
+// reports another primary.
+func (a *Arbiter) Backup() (restore func()) { return a.backup(1) }
+
+func (a *Arbiter) backup(newPrimaries int) (restore func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	record, version := a.record, a.version
-	return func() { a.change(func() { a.record, a.version = record, version }) }
+	return func() { a.change(func() { a.record, a.version, a.primary = record, version, a.primary+newPrimaries }) }
 }
 
 // Requests returns how many reads and writes the instances have begun.
@@ -151,12 +156,20 @@ func (l arbiterLink) travel(ctx context.Context) error {
 }
 
 func (l arbiterLink) Load(ctx context.Context) ([]byte, string, error) {
+	record, version, _, err := l.LoadFromPrimary(ctx)
+	return record, version, err
+}
+
+func (l arbiterLink) LoadFromPrimary(ctx context.Context) (record []byte, version string, from arbiter.Primary, _ error) {
 	l.change(func() { l.requests++ })
 	if err := l.travel(ctx); err != nil {
-		return nil, "", err
+		return nil, "", from, err
 	}
-	record, version, err := l.Store().Load(ctx)
-	return record, version, errors.Join(err, l.travel(ctx))
+	l.change(func() {
+		record, version = slices.Clone(l.record), l.version
+		from = arbiter.Primary{ID: strconv.Itoa(l.primary), Time: time.Now().Add(l.skew).Truncate(time.Second)}
+	})
+	return record, version, from, errors.Join(ctx.Err(), l.travel(ctx))
 }
 
 func (l arbiterLink) Swap(ctx context.Context, version string, record []byte) error {

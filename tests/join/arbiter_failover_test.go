@@ -82,3 +82,29 @@ func TestFailoverBeginsTheWaitForATakeoverAgain(t *testing.T) {
 		}
 	})
 }
+
+// A non-member stays with the primary, and takes over. The voters cannot tell that it is missing: it was cut off
+// long before, and one of them has restarted.
+func TestQuorumDoesNotServeBesideALostTakeover(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 4, func(t *testing.T, s *site) {
+		voters := s.Settle()
+		inside := slices.DeleteFunc(s.Instances(), func(i *testcluster.Instance) bool { return slices.Contains(voters, i) })
+		s.Partition(inside...)
+		time.Sleep(10 * time.Second)
+		var first *client.Held
+		s.failOver(inside, func() {
+			s.Kill(voters[2])
+			restarted := s.Restart(voters[2])
+			s.Cut(restarted, inside[0])
+			s.Arbiter().Cut(restarted)
+			first = s.awaitLock(inside[0].Client(), "invoice", healTime+2*arbiterGrace)
+		})
+		if second := s.awaitLock(voters[0].Client(), "invoice", healTime); first.Err() == nil || second.Token() <= first.Token() {
+			t.Fatalf("tokens %d and %d; the first holder has %v", first.Token(), second.Token(), first.Err())
+		}
+		s.Heal()
+		s.Arbiter().Heal()
+		s.grantsWithin(15*time.Second, inside[0].Client())
+	})
+}

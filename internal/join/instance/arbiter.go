@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/join/contacts"
 	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
 // mandate.Machine decides when an instance visits its arbiter, and what it does there. This file tells it
@@ -35,8 +36,8 @@ type arbitration struct {
 }
 
 // arbitrate runs until the instance ends. Only an error of the disk ends the instance.
-func (in *Instance) arbitrate() {
-	a := &arbitration{Instance: in}
+func (a *arbitration) arbitrate() {
+	in := a.Instance
 	for asked := false; in.life.Ctx.Err() == nil; {
 		k := in.currentState()
 		s := in.situation(&k)
@@ -81,10 +82,11 @@ func (in *Instance) renewalInterval() time.Duration { return mandate.RenewalInte
 func (in *Instance) situation(k *knowledge) *mandate.Situation {
 	s := &mandate.Situation{
 		Grace: in.grace(), ReportInterval: in.interval, ReportTimeout: in.reportTimeout(), Address: k.Address, HasJoin: in.cfg.hasJoin(),
-		IsStarting: !chans.IsClosed(in.unique), IsClosing: k.closing, Generation: k.Generation, HasLeader: in.knowsLeader(k), LeaderAt: k.viewAt,
+		IsStarting: !chans.IsClosed(in.unique), IsClosing: k.closing, Generation: k.Generation, HasLeader: in.knowsLeader(k),
 		Voters: k.view.Voters(), Instances: k.view.Instances, RecordedTTL: k.view.Arbiter.TTL, RecordedNames: k.view.Arbiter.Names,
-		Memory: k.memory(), KnowsCluster: k.KnowsCluster, MayLackArbiter: k.arbiter.metOneWithout && k.Arbiter == 0,
-		IsProved: k.arbiter.proved, IsFailing: k.arbiter.failure != nil, Unreached: k.arbiter.unreached, UnreachedSince: k.arbiter.unreachedSince,
+		Memory: k.memory(), KnowsCluster: k.KnowsCluster, HadRecord: k.NeedsMandate && k.Arbiter != 0 && k.Cluster != 0,
+		MayLackArbiter: k.arbiter.metOneWithout && k.Arbiter == 0,
+		IsProved:       k.arbiter.proved, IsFailing: k.arbiter.failure != nil, Unreached: k.arbiter.unreached, IsUndialable: k.undialable,
 	}
 	if k.seat != nil {
 		s.Seat = k.seat.number
@@ -93,36 +95,39 @@ func (in *Instance) situation(k *knowledge) *mandate.Situation {
 		view := k.seat.loop.Leader()
 		s.Leads, s.NodeHasLeader = view.Leads, view.Lead != 0
 		s.HasLeader = s.HasLeader || s.NodeHasLeader
-		if !s.NodeHasLeader {
-			heard, voters := in.countHeardVoters(k.seat)
-			s.HearsMajority, s.HearsAllVoters, s.Heard = heard > voters/2, heard == voters, []uint64{k.ID}
-			for _, c := range in.heardWithin(2 * in.reportTimeout()) { // non-members back off while there is no leader
-				s.Heard = append(s.Heard, c.ID)
-			}
-		}
+		s.HearsMajority = !s.NodeHasLeader && in.hearsMajority(k.seat)
 	}
 	s.Now, s.MandateLeft = time.Now(), in.mandateLeft(k)
 	return s
 }
 
-// countHeardVoters includes this instance. Both are 0 if the node does not answer.
-func (in *Instance) countHeardVoters(s *seat) (heard, voters int) {
+// knownMembers is the roster at the end of a node's log, or nil if the node does not answer.
+func (in *Instance) knownMembers(s *seat) *membership.Roster {
+	if !s.loop.IsRunning() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(in.life.Ctx, in.reportTimeout())
 	defer cancel()
-	if !s.loop.IsRunning() {
-		return 0, 0
-	}
 	roster, err := loop.Look(ctx, s.loop, (*replica.Replica).KnownMembers)
 	if err != nil {
-		return 0, 0
+		return nil
 	}
-	own, others := s.identity().Incarnation, in.contacts()
+	return roster
+}
+
+// hearsMajority counts this instance, too.
+func (in *Instance) hearsMajority(s *seat) bool {
+	roster := in.knownMembers(s)
+	if roster == nil {
+		return false
+	}
+	heard, own, others := 0, s.identity().Incarnation, in.contacts()
 	for _, m := range roster.Members {
 		if m.Voter && (m.Node == own || slices.ContainsFunc(others, func(c contacts.Contact) bool { return c.Node == m.Node })) {
 			heard++
 		}
 	}
-	return heard, roster.Voters()
+	return heard > roster.Voters()/2
 }
 
 // visit reads the record, and does what the machine decides.
@@ -137,60 +142,66 @@ func (a *arbitration) visit() (err error) {
 }
 
 func (a *arbitration) visitOnce() error {
-	read, version, err := a.loadRecord(a.life.Ctx)
-	foreign, isForeign := errors.AsType[*mandate.Foreign](err)
-	if err != nil && !isForeign {
-		a.machine.Failed(time.Now())
+	got, err := a.loadRecord(a.life.Ctx)
+	if err != nil && got.Foreign == nil {
+		a.machine.Failed()
 		return err
 	}
 	k := a.currentState()
-	answer := &mandate.Answer{Record: read, Version: version, Member: a.member(&k), Fresh: a.freshRecord(k.Cluster)}
-	if isForeign {
-		answer.Record, answer.Foreign = nil, foreign
-		answer.Fresh.Cluster = cmp.Or(k.Cluster, startup.RandomID())
-	}
-	answer.Member.Log = a.logOwner(&k)
-	step := a.machine.Decide(a.situation(&k), answer)
+	a.describeSelf(&k, &got.Answer)
+	got.Member.Log = a.logOwner(&k)
+	step := a.machine.Decide(a.situation(&k), &got.Answer)
 	if step.EndsMandate {
 		a.setMandate(k.seat, clock.Mark{}, replica.Mandate{})
 	}
-	acted, failed := a.carryOut(&k, answer, &step)
-	if isForeign && !acted {
+	acted, failed := a.carryOut(&k, &got, &step)
+	if got.Foreign != nil && !acted {
 		return err // it names the store
 	}
 	return failed
 }
 
-// carryOut reports whether it has tried to write.
-func (a *arbitration) carryOut(k *knowledge, answer *mandate.Answer, step *mandate.Step) (acted bool, _ error) {
+// describeSelf completes an answer with what the instance knows of itself.
+func (in *Instance) describeSelf(k *knowledge, a *mandate.Answer) {
+	a.Member, a.Fresh = in.member(k), in.freshRecord(k.Cluster)
+	if a.Foreign != nil {
+		a.Fresh.Cluster = cmp.Or(k.Cluster, startup.RandomID())
+	}
+}
+
+// carryOut reports whether it has tried to replace the record.
+func (a *arbitration) carryOut(k *knowledge, got *read, step *mandate.Step) (acted bool, _ error) {
 	switch step.Action {
 	case mandate.Follow:
-		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || answer.Record != nil })
+		a.update(func(k *knowledge) { k.arbiter.proved = k.arbiter.proved || got.Record != nil })
 	case mandate.Wait:
-		a.noteObstacle(step.Why)
+		a.noteObstacle(step.Why, step.CountsDown)
+	case mandate.Note:
+		a.noteObstacle(step.Why, step.CountsDown)
+		return true, a.put(a.life.Ctx, got.Version, step.Record)
 	case mandate.Refuse:
 		return false, step.Why
 	case mandate.Renew:
-		return true, a.renew(k.seat, answer.Version, step.Record)
+		return true, a.renew(k.seat, got, step.Record)
 	case mandate.Replace:
-		return a.replaceForeign(k.seat, answer, step.Record)
+		return a.replaceForeign(k.seat, got, step.Record)
 	case mandate.TurnOff:
-		return true, a.swap(a.life.Ctx, answer.Version, step.Record)
+		return true, a.swap(a.life.Ctx, got, step.Record)
 	case mandate.Vacate:
-		return true, a.write(a.life.Ctx, answer.Version, step.Record)
+		return true, a.write(a.life.Ctx, got, step.Record)
 	case mandate.TakeOver:
-		return a.tryTakeover(step.Record, answer.Version, step.Reason)
+		return a.tryTakeover(got, step)
 	}
 	return false, nil
 }
 
-func (a *arbitration) replaceForeign(s *seat, answer *mandate.Answer, next *mandate.Record) (acted bool, _ error) {
+func (a *arbitration) replaceForeign(s *seat, got *read, next *mandate.Record) (acted bool, _ error) {
 	if !a.confirmsLeadership(s) {
 		return false, nil
 	}
-	err := a.renew(s, answer.Version, next)
+	err := a.renew(s, got, next)
 	if err == nil {
-		a.log.Warn("replaced a foreign record of the arbiter that nobody renewed; the database may have been refreshed from a copy", "reason", answer.Foreign.Cause)
+		a.log.Warn("replaced a foreign record of the arbiter that nobody renewed; the database may have been refreshed from a copy", "reason", got.Foreign.Cause)
 	}
 	return true, err
 }

@@ -3,11 +3,14 @@ package instance
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
@@ -89,5 +92,73 @@ func TestRecoveredDirectoryServesOnlyAfterATakeover(t *testing.T) {
 			t.Errorf("token %d after %v: %+v", held.Token(), time.Since(begun), began)
 		}
 		s.check(held.Release(t.Context()))
+	})
+}
+
+// proxiedDatabase can fail over between a read and a write, without a failed request.
+type proxiedDatabase struct {
+	arbitertest.Memory
+	primary      atomic.Int64
+	failsOverNow atomic.Bool
+}
+
+func (d *proxiedDatabase) LoadFromPrimary(ctx context.Context) ([]byte, string, arbiter.Primary, error) {
+	record, version, err := d.Load(ctx)
+	return record, version, arbiter.Primary{ID: fmt.Sprint(d.primary.Load()), Time: time.Now()}, err
+}
+
+func (d *proxiedDatabase) Swap(ctx context.Context, version string, record []byte) error {
+	if d.failsOverNow.Swap(false) {
+		d.primary.Add(1)
+	}
+	return d.Memory.Swap(ctx, version, record)
+}
+
+func TestRenewalThatLandsOnAnotherPrimaryGivesNoMandate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, disk, database := newSite(t, "a"), &memoryDisk{member: raftlock.NewMemoryStorage()}, new(proxiedDatabase)
+		withArbiter := func(c *Config) { c.Arbiter, c.Ephemeral = database, true }
+		in, err := s.open("a", disk, withArbiter)
+		s.check(err)
+		s.token(in, 20*time.Second)
+		s.check(in.Close())
+		database.failsOverNow.Store(true)
+		in, err = s.open("a", disk, withArbiter)
+		s.check(err)
+		begun := time.Now()
+		if s.token(in, 2*time.Minute); time.Since(begun) < 90*time.Second {
+			t.Errorf("it served after only %v", time.Since(begun))
+		}
+	})
+}
+
+// The record's last writer stays down, so only the logs have the addresses of the others.
+func TestTwoOfThreeVotersReturnWithoutJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, database := newSite(t), new(proxiedDatabase)
+		disks, running := map[string]*memoryDisk{}, map[string]*Instance{}
+		open := func(host string) {
+			in, err := s.open(host, disks[host], func(c *Config) { c.Arbiter, c.Ephemeral, c.Resolve = database, true, nil })
+			s.check(err)
+			running[host] = in
+		}
+		for _, host := range []string{"a", "b", "c"} {
+			disks[host] = &memoryDisk{member: raftlock.NewMemoryStorage()}
+			open(host)
+		}
+		time.Sleep(20 * time.Second)
+		for _, in := range running {
+			s.check(in.Close())
+		}
+		record, _, err := database.Load(t.Context())
+		s.check(err)
+		var returned *Instance
+		for host, in := range running {
+			if in.address() != mandate.Peek(record).Writer {
+				open(host)
+				returned = running[host]
+			}
+		}
+		s.token(returned, 5*time.Second)
 	})
 }

@@ -49,9 +49,9 @@ func (a *arbitration) logOwnState(k *knowledge, s *mandate.Situation, audit *slo
 			audit.Info("arbiter", "event", "mandate ended")
 		}
 	}
-	if a.machine.CannotReachCluster(s) && time.Since(l.unreachedAt) >= warnInterval {
+	if why := a.machine.CannotReachCluster(s); why != nil && time.Since(l.unreachedAt) >= warnInterval {
 		l.unreachedAt = time.Now()
-		a.log.Warn("cannot reach the cluster", "reason", s.Unreached)
+		a.log.Warn("cannot reach the cluster", "reason", why)
 	}
 }
 

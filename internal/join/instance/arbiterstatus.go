@@ -36,9 +36,9 @@ type arbiterState struct {
 	failure      error // of the last visit
 	failingSince time.Time
 	obstacle     error // to a takeover
-	// unreached is why the record's writer does not answer, since unreachedSince.
-	unreached      error
-	unreachedSince time.Time
+	// countedDownAt is its last visit at which it was about to take over.
+	countedDownAt time.Time
+	unreached     error // why the record's writer does not answer
 
 	// A leader notes the locks that wait after a takeover, and the TTL for which all would wait if too many had long ones.
 	reserved map[string]time.Duration
@@ -74,8 +74,20 @@ func (in *Instance) arbiterFailure(k *knowledge) error {
 }
 
 // noteObstacle keeps what a takeover waits for.
-func (a *arbitration) noteObstacle(why error) {
-	a.update(func(k *knowledge) { k.arbiter.obstacle = why })
+func (a *arbitration) noteObstacle(why error, countsDown bool) {
+	a.update(func(k *knowledge) {
+		k.arbiter.obstacle = why
+		if countsDown {
+			k.arbiter.countedDownAt = time.Now()
+		}
+	})
+}
+
+// awaitsTakeover reports whether the instance counts down to a takeover. That includes the moments after
+// the takeover, in which it starts its node or joins another instance.
+func (in *Instance) awaitsTakeover() bool {
+	k := in.currentState()
+	return in.life.Ctx.Err() == nil && time.Since(k.arbiter.countedDownAt) < in.stretch(3*in.renewalInterval()+in.usualTimeout)
 }
 
 // noteLongLeases keeps a leader's findings for its status. An older build's renewal drops the names, which is no overflow.

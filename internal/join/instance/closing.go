@@ -20,7 +20,7 @@ const closeLimit = 3 * time.Second
 // markClosed lets the next instance start at once, if this one was the only voter. Its node has ended.
 func (in *Instance) markClosed() error {
 	k := in.currentState()
-	isMember := k.seat != nil && k.Generation != 0
+	isMember := k.seat != nil && k.Generation != 0 && in.arbitration != nil
 	stoppedGracefully := k.closing && in.Err() == nil
 	if !isMember || !stoppedGracefully {
 		return nil
@@ -46,18 +46,20 @@ func (in *Instance) markClosed() error {
 	ctx, cancel := context.WithTimeout(context.Background(), in.stretch(closeLimit))
 	defer cancel()
 	for err = arbiter.ErrConflict; errors.Is(err, arbiter.ErrConflict) && ctx.Err() == nil; {
-		read, version, failed := in.loadRecord(ctx)
+		got, failed := in.loadRecord(ctx)
 		if failed != nil {
 			return failed
 		}
-		next, ours := mandate.Renewable(read, in.member(&k), in.freshRecord(k.Cluster))
+		k = in.currentState()
+		in.describeSelf(&k, &got.Answer)
+		next, ours := in.arbitration.machine.DecideClose(in.situation(&k), &got.Answer)
 		if !ours {
 			return nil
 		}
 		next.Closed, next.Pair = closed, mandate.Pair{}
 		next.Tokens = max(next.Tokens, s.Table.LastToken(), int64(s.Header.Index))
 		next.Work = work
-		err = in.swap(ctx, version, &next)
+		err = in.swap(ctx, &got, next)
 	}
 	if err == nil {
 		in.cfg.Audit.Info("arbiter", "instance", in.Name(), "event", "closed", "next_pause", closed.Pause.Others, "held_locks", len(closed.Pause.ByName))

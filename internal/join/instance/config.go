@@ -36,6 +36,8 @@ type Config struct {
 	Sign         mandate.Signer
 	// Secret is nil if the record is to hold none.
 	Secret StoredSecret
+	// WallClock is the clock for the record's stamps. Tests set it, to give an instance a wrong one.
+	WallClock func() time.Time
 
 	// DialOptions and Stream are for the host's client.
 	DialOptions []grpc.DialOption
@@ -77,6 +79,9 @@ func (c *Config) setDefaults() {
 	}
 	c.Grace, c.LeaveTimeout = cmp.Or(c.Grace, 10*time.Second), cmp.Or(c.LeaveTimeout, 20*time.Second)
 	c.ArbiterGrace = cmp.Or(c.ArbiterGrace, time.Minute)
+	if c.WallClock == nil {
+		c.WallClock = time.Now
+	}
 	snapshots := c.Node.Snapshots // zero follows the table
 	c.Node = c.Node.WithDefaults()
 	c.Node.Snapshots = snapshots

@@ -2,8 +2,6 @@ package instance
 
 import (
 	"encoding/json"
-	"fmt"
-	"time"
 
 	"github.com/raftlock/raftlock/internal/join/census"
 	"github.com/raftlock/raftlock/internal/join/mandate"
@@ -55,17 +53,7 @@ func (k *knowledge) liveWriter() string {
 
 // noteWriter remembers why the record's writer does not answer.
 func (in *Instance) noteWriter(a census.Answer) {
-	var unreached error
-	if a.Err != nil {
-		unreached = fmt.Errorf("the cluster is running, but this instance cannot reach it at %.100s (%.300w): allow TCP to that port between the instances, "+
-			"or set AdvertisePeer (RAFTLOCK_ADVERTISE_PEER) on each to an address that the others reach", a.Address, a.Err)
-	}
-	in.update(func(k *knowledge) {
-		if k.arbiter.unreached == nil {
-			k.arbiter.unreachedSince = time.Now()
-		}
-		k.arbiter.unreached = unreached
-	})
+	in.update(func(k *knowledge) { k.arbiter.unreached = a.Err })
 }
 
 // BelongsTo reports whether a data directory is that of a member of the record's generation.

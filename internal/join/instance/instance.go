@@ -53,6 +53,7 @@ type Instance struct {
 	ready, done chan struct{}
 	closeErr    error // set before done is closed
 
+	arbitration   *arbitration  // nil without an arbiter; it belongs to its goroutine, and then to release
 	arbiterWanted chan struct{} // see askArbiter
 
 	news atomic.Bool // something has changed since the last round of the founding
@@ -122,7 +123,8 @@ func Open(cfg Config) (*Instance, error) {
 	}
 	in.life.Go("look up the instances", in.lookUp)
 	if cfg.Arbiter != nil {
-		in.life.Go("talk to the arbiter", in.arbitrate)
+		in.arbitration = &arbitration{Instance: in}
+		in.life.Go("talk to the arbiter", in.arbitration.arbitrate)
 	}
 	go func() {
 		defer close(in.done)

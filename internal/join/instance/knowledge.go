@@ -27,6 +27,7 @@ type knowledge struct {
 	obstacle      string                // to a founding
 	unreached     error                 // why addresses behind Join do not answer
 	handshake     *certs.HandshakeError // if that is one of the reasons
+	undialable    bool                  // a leader has failed to dial this instance, and none has succeeded since
 	arbiter       arbiterState
 }
 

@@ -46,6 +46,9 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	}
 	if !hasLeader { // This is how a newcomer finds its cluster without Join, or before DNS lists that.
 		urgent[k.liveWriter()] = false
+		for _, addr := range in.rosterAddresses(k) {
+			urgent[addr] = false
+		}
 	}
 	urgent[k.view.Leader] = hasLeader
 	if late {
@@ -64,6 +67,21 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	delete(urgent, "")
 	delete(urgent, k.Address)
 	return urgent
+}
+
+// rosterAddresses are where the members were, according to the log of a seat that has heard no leader yet.
+// Without Join, that is how restarted voters find each other if the record's writer stays down.
+func (in *Instance) rosterAddresses(k *knowledge) (addrs []string) {
+	hasOnlyItsLog := k.seat != nil && k.view.Index == 0 && !in.cfg.hasJoin()
+	if !hasOnlyItsLog {
+		return nil
+	}
+	if roster := in.knownMembers(k.seat); roster != nil {
+		for _, m := range roster.Members {
+			addrs = append(addrs, m.Address)
+		}
+	}
+	return addrs
 }
 
 func (in *Instance) choosePolls(k *knowledge) {

@@ -7,6 +7,8 @@ import (
 	"io"
 	"time"
 
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 )
@@ -16,11 +18,20 @@ func (in *Instance) requestLimit() time.Duration {
 	return in.stretch(min(in.grace()/8, 10*time.Second))
 }
 
-// loadRecord returns nil if there is no record. With a *mandate.Foreign, it still returns the version.
-func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version string, err error) {
+// read is the outcome of loadRecord.
+type read struct {
+	mandate.Answer
+	begun clock.Mark // a mandate from the next write counts from then
+}
+
+// loadRecord fills what the store has said. With a *mandate.Foreign, that is still valid.
+func (in *Instance) loadRecord(ctx context.Context) (got read, err error) {
 	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
 	defer cancel()
-	data, version, err := in.cfg.Arbiter.Load(ctx)
+	got.begun = in.life.Clock.Mark()
+	data, version, from, err := load(ctx, in.cfg.Arbiter)
+	got.Version, got.From = version, mandate.Reading{Primary: from.ID, Time: from.Time, Wall: in.cfg.WallClock()}
+	var r *mandate.Record
 	if err == nil {
 		in.offerStoredSecret(data)
 		r, err = mandate.OpenRecord(data, in.cfg.Sign)
@@ -32,13 +43,24 @@ func (in *Instance) loadRecord(ctx context.Context) (r *mandate.Record, version 
 		if r != nil && err == nil {
 			err = in.takeRecord(k, r)
 		}
-		_, foreign := errors.AsType[*mandate.Foreign](err)
-		k.arbiter.asked, k.arbiter.unreadable = true, err != nil && !foreign
+		got.Foreign, _ = errors.AsType[*mandate.Foreign](err)
+		k.arbiter.asked, k.arbiter.unreadable = true, err != nil && got.Foreign == nil
 	})
+	if err == nil {
+		got.Record = r
+	}
 	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
 		err = fmt.Errorf("%v: %w", named, err)
 	}
-	return r, version, err
+	return got, err
+}
+
+func load(ctx context.Context, store arbiter.Store) (record []byte, version string, from arbiter.Primary, err error) {
+	if store, ok := store.(arbiter.PrimaryStore); ok {
+		return store.LoadFromPrimary(ctx)
+	}
+	record, version, err = store.Load(ctx)
+	return record, version, from, err
 }
 
 // offerStoredSecret lets a newcomer use its cluster's secret. Later it keeps that, also if a copy replaces the record.
@@ -74,8 +96,8 @@ func (k *knowledge) memory() mandate.Memory {
 }
 
 // swap writes a record of this instance's own generation. Nobody may change next afterwards.
-func (in *Instance) swap(ctx context.Context, version string, next *mandate.Record) error {
-	if err := in.write(ctx, version, next); err != nil {
+func (in *Instance) swap(ctx context.Context, after *read, next *mandate.Record) error {
+	if err := in.write(ctx, after, next); err != nil {
 		return err
 	}
 	in.update(func(k *knowledge) {
@@ -85,16 +107,23 @@ func (in *Instance) swap(ctx context.Context, version string, next *mandate.Reco
 	return nil
 }
 
-func (in *Instance) write(ctx context.Context, version string, next *mandate.Record) error {
-	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
-	defer cancel()
+// write makes next the successor of the record that was read.
+func (in *Instance) write(ctx context.Context, after *read, next *mandate.Record) error {
 	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), startup.RandomID()
+	next.Written, next.Noticed = after.From.Stamp(fmt.Sprintf("%.64s", in.cfg.Host)), mandate.Stamp{}
 	if in.cfg.Secret != nil {
 		next.Secret = in.cfg.Secret.ToStore(next.Secret)
 	} else {
 		next.Secret = ""
 	}
-	data, err := next.Seal(in.cfg.Sign)
+	return in.put(ctx, after.Version, next)
+}
+
+// put stores a record as it is.
+func (in *Instance) put(ctx context.Context, version string, r *mandate.Record) error {
+	ctx, cancel := context.WithTimeout(ctx, in.requestLimit())
+	defer cancel()
+	data, err := r.Seal(in.cfg.Sign)
 	if err != nil {
 		return err
 	}

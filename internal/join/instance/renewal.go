@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -50,7 +51,7 @@ func (in *Instance) freshRecord(cluster uint64) mandate.Record {
 }
 
 // renew writes the record, and gives the node its mandate. A member without a quorum gets none: it only restores a deleted record.
-func (a *arbitration) renew(s *seat, version string, next *mandate.Record) error {
+func (a *arbitration) renew(s *seat, after *read, next *mandate.Record) error {
 	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
 		next.Began, next.Longest.TTL = manual, next.Longest.TTL.Covering(fsm.Leases{Others: manual.Pause})
 	}
@@ -58,11 +59,13 @@ func (a *arbitration) renew(s *seat, version string, next *mandate.Record) error
 	if err != nil {
 		return nil // the seat has ended or is stuck, which is no fault of the arbiter
 	}
-	before := a.life.Clock.Mark()
-	if err := a.swap(a.life.Ctx, version, next); err != nil || !a.machine.State().Renews() {
+	if err := a.swap(a.life.Ctx, after, next); err != nil || !a.machine.State().Renews() {
 		return err
 	}
-	a.machine.Renewed(&mandate.Situation{Now: time.Now(), Instances: a.currentState().view.Instances})
+	if err := a.confirmPrimary(after); err != nil {
+		return err
+	}
+	a.machine.Renewed(time.Now())
 	kept, err := inTurn(a.Instance, func() (bool, error) { // on disk before the node can lead
 		if a.currentSeat() != s {
 			return false, nil
@@ -70,10 +73,23 @@ func (a *arbitration) renew(s *seat, version string, next *mandate.Record) error
 		return true, a.store(func(s *state) { s.Generation = next.Generation })
 	})
 	if kept {
-		granted.Left = next.Current.Grace - next.Current.Grace/100 // less 1 % for clock drift
+		granted.Left = next.MandateLength()
 		granted.TTL, granted.Tokens, granted.Floor = next.Current.TTL, next.Tokens, next.Floor
-		a.setMandate(s, before, granted)
+		a.setMandate(s, after.begun, granted)
 		a.hurry() // the next view tells the followers of a longer TTL
+	}
+	return err
+}
+
+// confirmPrimary follows a renewal that no earlier mandate has outlasted. That has relied on the primary which
+// answered the read. Behind a proxy, the write may have gone to its successor, which may lack another instance's takeover.
+func (a *arbitration) confirmPrimary(before *read) error {
+	if k := a.currentState(); before.From.Primary == "" || a.mandateLeft(&k) > 0 {
+		return nil
+	}
+	after, err := a.loadRecord(a.life.Ctx)
+	if err == nil && after.From.Primary != before.From.Primary {
+		return errors.New("the database has failed over during a renewal")
 	}
 	return err
 }
@@ -113,7 +129,7 @@ func (a *arbitration) review(s *seat, next *mandate.Record) (permit replica.Mand
 	a.ledger.Revise(next, &state, time.Now())
 
 	enrolment, learnerNotReported := a.enrolment(v.Roster, s, next.ID)
-	allAreCurrent := !slices.ContainsFunc(a.contacts(), func(c contacts.Contact) bool { return c.RecordFormat < mandate.RecordFormat })
+	allAreCurrent := !slices.ContainsFunc(a.contacts(), func(c contacts.Contact) bool { return c.RecordFormat < mandate.PackedFormat })
 	mayPack := allAreCurrent && (enrolment.NotReported == 0 || next.Work.Packed != nil)
 	next.Work = workcopy.Of(v.Term, v.Index, state.Survey.Records, mayPack)
 	a.noteLongLeases(next, &state, allAreCurrent)

@@ -29,8 +29,9 @@ import (
 // claimTries is how often an instance asks whether its takeover was written.
 const claimTries = 5
 
-// tryTakeover begins a generation in place of read, unless another instance goes first.
-func (a *arbitration) tryTakeover(read *mandate.Record, version string, reason mandate.TakeoverReason) (tried bool, _ error) {
+// tryTakeover begins a generation, unless another instance goes first.
+func (a *arbitration) tryTakeover(got *read, step *mandate.Step) (tried bool, _ error) {
+	read, reason := step.Record, step.Reason
 	k := a.currentState()
 	fresh := a.freshRecord(startup.RandomID())
 	fresh.Longest.TTL.Others = a.cfg.InitPause
@@ -39,9 +40,14 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, reason m
 	var obstacle error
 	if reason != mandate.LastOfTwo {
 		asked = a.findSurvivors()
-		obstacle = mandate.Yields(k.ID, reason, cmp.Or(read, k.arbiter.known, &fresh), asked)
+		obstacle = mandate.Yields(k.ID, reason, cmp.Or(read, k.arbiter.known, &fresh), asked, step.Insists)
 	}
-	if a.noteObstacle(obstacle); obstacle != nil {
+	_, letsOtherGoFirst := errors.AsType[*mandate.Countdown](obstacle)
+	if letsOtherGoFirst {
+		a.machine.Yielded()
+	}
+	a.noteObstacle(obstacle, obstacle == nil || letsOtherGoFirst)
+	if obstacle != nil {
 		return false, nil
 	}
 
@@ -50,7 +56,8 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, reason m
 		return true, err
 	}
 	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
-	next, pause := mandate.Successor(read, k.arbiter.known, fresh, &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Random: startup.RandomID()})
+	claim := &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Elapsed: step.Elapsed, Random: startup.RandomID()}
+	next, pause := mandate.Successor(read, k.arbiter.known, fresh, claim)
 	next.Work = mandate.NewestWork(next.Work, asked)
 	switch {
 	case reason == mandate.LastOfTwo && !read.Pair.Describes(from.node, from.log.Seats):
@@ -58,10 +65,10 @@ func (a *arbitration) tryTakeover(read *mandate.Record, version string, reason m
 	case next.Generation > fsm.MaxTokenFloor:
 		err = errors.New("the recorded tokens are out of range")
 	default:
-		err = a.claim(version, &next)
+		err = a.claim(got, &next)
 	}
 	if err != nil && !errors.Is(err, arbiter.ErrConflict) {
-		a.machine.Failed(time.Now()) // also, an arbiter that takes no writes has kept the cluster from renewing
+		a.machine.Failed() // also, an arbiter that takes no writes has kept the cluster from renewing
 	}
 	_, ended := inTurn(a.Instance, func() (bool, error) { return true, a.finishTakeover(from, &next, pause, err == nil) })
 	return true, errors.Join(err, ended)
@@ -130,14 +137,14 @@ func surveyOf(s *logstate.State) fsm.Survey {
 // claim writes a generation's first record, and finds out what has come of a write without an answer.
 // It does not write again: the database may have failed over meanwhile, and lost another instance's claim.
 // After an error, nobody installs that generation. If its record still lands, it is abandoned.
-func (a *arbitration) claim(version string, next *mandate.Record) error {
-	err := a.swap(a.life.Ctx, version, next)
+func (a *arbitration) claim(after *read, next *mandate.Record) error {
+	err := a.swap(a.life.Ctx, after, next)
 	for try := 0; err != nil && try < claimTries; try++ {
-		read, now, failed := a.loadRecord(a.life.Ctx)
+		now, failed := a.loadRecord(a.life.Ctx)
 		switch {
-		case failed == nil && read != nil && read.Generation == next.Generation:
+		case now.Record != nil && now.Record.Generation == next.Generation:
 			return nil
-		case errors.Is(err, arbiter.ErrConflict), failed == nil && now != version:
+		case errors.Is(err, arbiter.ErrConflict), failed == nil && now.Version != after.Version:
 			return arbiter.ErrConflict
 		}
 		_ = a.life.Pause(a.life.Ctx, a.renewalInterval()/3)

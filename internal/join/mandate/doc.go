@@ -12,14 +12,16 @@
 //  2. A TTL above the default is recorded before it is granted, with the name of its lock. The bound
 //     falls only when no mandate or lease can rely on it any more. See Ledger.
 //  3. If the record stays unchanged for the grace period, all mandates have ended. Then any instance
-//     may take over. Each lock waits for its recorded TTL, and the tokens start above the record's.
-//     See MayTakeOver and Successor.
+//     may take over. Each lock waits until its recorded TTL has passed since then, and the tokens start above
+//     the record's. That time counts from the record's Stamp, so it outlives a process. See MayTakeOver and Successor.
 //  4. One of a recorded pair may stop its node, and take over without the grace period. Its log has
 //     every committed entry, and the other one cannot commit without it. See Mark and Pair.
 //  5. The only voter marks the record as closed after it has stopped. The next start needs no grace
 //     period, and only the locks that were still held wait. See Closed.
 //  6. The record is off while a member does not use it, because that member leads without a mandate.
 //     Nobody takes such a record over. See Mark.
+//  7. A record is intact if it was written on the primary that answers now, and is not known to be rolled back.
+//     Otherwise its marks and its age do not count, and only a member with a running mandate renews it. See Watch.
 //
 // Three numbers keep the tokens rising. The tokens of a generation begin above Generation. Tokens is the
 // highest that a writer has seen, and the next generation begins above it. Floor lifts a running
@@ -31,9 +33,12 @@
 // and then confirms its leadership with a quorum. A deposed leader thus cannot overwrite a newer record.
 // And before it changes the voters, it writes the record, which voids all writes that are on their way.
 //
-// A failover can lose the last writes, even a takeover. So an instance that has lost sight of the record
-// begins its wait again, and no longer trusts the marks of rules 4 and 5. See Watch. A quorum whose mandates
-// have ended meanwhile goes on only if it hears all instances, because a missing one may have taken over.
+// A failover can lose the last writes, even a takeover. That is what rule 7 is for. While a mandate runs, nobody
+// has taken over by rule 3. Everybody else waits for a takeover, from the first read on the new primary.
+// An instance notes that moment in the record, for its successors.
+//
+// A clock can jump. So a record's age is the smaller one by two clocks, and an instance always watches
+// for three renewal intervals itself. Rule 3 fails only if both clocks jump ahead, and nobody renews meanwhile.
 //
 // The record can be deleted or rolled back. A member with a mandate then writes what it remembers. One
 // without makes newcomers wait for its leases. See Vacancy.
@@ -43,4 +48,9 @@
 // that know different generations of one record do not talk. The copy becomes a cluster of its own by rule 3.
 //
 // Another cluster's record can replace ours. If nobody renews it, it counts as deleted. See Foreign.
+//
+// # Who goes first
+//
+// The compare-and-swap decides, so these rules only choose. A survivor with a log goes before a newcomer, and
+// the best log before the others (Yields). An outsider goes last (reach). Each such wait has an end, so every state heals.
 package mandate

@@ -21,7 +21,8 @@ type Foreign struct {
 }
 
 func (f *Foreign) Error() string {
-	return fmt.Sprintf("%s; it was last written from %.100q, and is replaced if nobody renews it; otherwise give each service its own record", f.Cause, f.Record.Writer)
+	return fmt.Sprintf("%s; it was last written from %.100q%s, and is replaced if nobody renews it; otherwise give each service its own record",
+		f.Cause, f.Record.Writer, f.Record.onHost())
 }
 
 // isPlausible keeps an edited record from using up the tokens.

@@ -46,27 +46,25 @@ type Situation struct {
 	MandateLeft time.Duration
 	// Leads and NodeHasLeader are what its node says. HasLeader also counts a leader whose view has come lately.
 	Leads, NodeHasLeader, HasLeader bool
-	HearsMajority, HearsAllVoters   bool
-	// LeaderAt is when it has last heard a leader, or zero.
-	LeaderAt time.Time
+	HearsMajority                   bool
 
 	// These are from the last leader's view. RecordedTTL and RecordedNames stand for the TTLs that it has recorded.
 	Voters        int
 	Instances     []census.Report
 	RecordedTTL   time.Duration
 	RecordedNames uint64
-	// Heard has the IDs of the instances that it has heard lately, and its own.
-	Heard []uint64
 
 	Memory
 	KnowsCluster bool
+	// HadRecord: its data directory is that of a member which has used an arbiter's record.
+	HadRecord bool
 	// MayLackArbiter: it has met a cluster without an arbiter, and has read no record of its own since.
 	MayLackArbiter bool
 	// IsProved: it has shown that it can use the record. IsFailing: its last visit has failed.
 	IsProved, IsFailing bool
-	// Unreached is why the record's writer does not answer, since UnreachedSince.
-	Unreached      error
-	UnreachedSince time.Time
+	// Unreached is why the record's writer does not answer. IsUndialable: a leader has said that it cannot dial this instance.
+	Unreached    error
+	IsUndialable bool
 }
 
 func (s *Situation) renewalInterval() time.Duration { return RenewalInterval(s.Grace) }
@@ -83,19 +81,22 @@ func (s *Situation) renewalInterval() time.Duration { return RenewalInterval(s.G
 type Machine struct {
 	at    position
 	watch Watch
+	reach reach
 
 	visited   position  // at the last visit
 	visitedAt time.Time // when that began
 	restUntil time.Time // see isDue
+	// countdownEnds is when it may take over, if the record stays as it is. It is zero without a countdown.
+	countdownEnds time.Time
 
 	// waitsSince is when it began to wait for a leader, while it could elect one itself or hears no majority.
 	waitsSince time.Time
 	// leaderlessSince is its first renewal without a leader. A quorum without a leader renews for two
 	// grace periods, to elect one. Then it stops, to allow a takeover.
 	leaderlessSince time.Time
-	// peers are the instances that the cluster had at the last renewal of the seat peersOf. See mayBeReplaced.
-	peers   []census.Report
-	peersOf uint64
+	// yieldsSince is for how long the record had been unchanged when it first let another instance go first, if yields is set.
+	yieldsSince time.Duration
+	yields      bool
 }
 
 // position is where an instance stands. It visits the arbiter at once when that changes.
@@ -126,6 +127,9 @@ func (m *Machine) Observe(s *Situation) (visit bool) {
 	if s.HasLeader || lacksOnlyMandate || m.waitsSince.IsZero() {
 		m.waitsSince = s.Now
 	}
+	if s.HasLeader {
+		m.reach = reach{}
+	}
 	m.at = position{
 		State: stateOf(s, hasQuorum && !electionOverdue), seat: s.Seat, generation: s.Generation,
 		alone: s.Now.Sub(m.waitsSince) >= 2*s.ReportTimeout, closing: s.IsClosing, ttl: s.RecordedTTL, names: s.RecordedNames,
@@ -150,9 +154,10 @@ func stateOf(s *Situation, renews bool) State {
 func (m *Machine) isDue(s *Situation) bool {
 	since := s.Now.Sub(m.visitedAt)
 	awaitsFirstAnswer := !s.IsProved && m.at.HasLeader()
+	countdownIsOver := !m.countdownEnds.IsZero() && !s.Now.Before(m.countdownEnds)
 	isMember := s.Seat != 0
 	switch {
-	case s.IsFailing, awaitsFirstAnswer:
+	case s.IsFailing, awaitsFirstAnswer, countdownIsOver:
 		return true
 	case m.at.Renews() && s.Now.Before(m.restUntil): // with a slow arbiter, one writer could keep the others out
 		return false
@@ -180,7 +185,9 @@ func (m *Machine) isInAHurry(s *Situation) bool {
 }
 
 // BeginVisit comes before the first request of a visit.
-func (m *Machine) BeginVisit(now time.Time) { m.visited, m.visitedAt = m.at, now }
+func (m *Machine) BeginVisit(now time.Time) {
+	m.visited, m.visitedAt, m.countdownEnds = m.at, now, time.Time{}
+}
 
 // EndVisit comes after the last one.
 func (m *Machine) EndVisit(now time.Time, grace time.Duration) {
@@ -188,21 +195,18 @@ func (m *Machine) EndVisit(now time.Time, grace time.Duration) {
 }
 
 // Failed takes a read without an answer, or a takeover that could not be written.
-func (m *Machine) Failed(now time.Time) { m.watch.Failed(now) }
+func (m *Machine) Failed() { m.watch.Failed() }
 
 // Renewed takes a write that has given the instance a mandate.
-func (m *Machine) Renewed(s *Situation) {
-	if m.at.HasLeader() {
-		m.peers, m.peersOf = s.Instances, m.at.seat
-	} else if m.leaderlessSince.IsZero() {
-		m.leaderlessSince = s.Now
+func (m *Machine) Renewed(now time.Time) {
+	if !m.at.HasLeader() && m.leaderlessSince.IsZero() {
+		m.leaderlessSince = now
 	}
 }
 
-// CannotReachCluster reports whether the record is still renewed, although no writer has answered for
-// longer. In a rollout, a single writer may have exited just after its renewal.
-func (m *Machine) CannotReachCluster(s *Situation) bool {
-	failsForLong := s.Unreached != nil && s.Now.Sub(s.UnreachedSince) >= 3*s.renewalInterval()
-	othersRenew := m.watch.Unchanged < 2*s.renewalInterval() && s.LiveWriter() != s.Address
-	return failsForLong && othersRenew && !m.at.HasLeader()
+// Yielded takes a takeover that the instance has left to another one.
+func (m *Machine) Yielded() {
+	if !m.yields {
+		m.yields, m.yieldsSince = true, m.watch.Unchanged
+	}
 }

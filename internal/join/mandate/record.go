@@ -10,11 +10,12 @@ import (
 )
 
 // The versions of the arbiter's record. A writer drops the keys that it does not know, so a key that
-// must stay needs a new version. Format 2 adds the packed copy of finished work. A record without
-// that is written in format 1.
+// must stay needs a new version of the envelope. That is PackedFormat with the packed copy of finished work,
+// and otherwise firstFormat. RecordFormat is what an instance reports. It adds only keys that may be dropped.
 const (
 	firstFormat  = 1
-	RecordFormat = 2
+	PackedFormat = 2
+	RecordFormat = 3
 )
 
 // Record is what the arbiter stores. Its JSON is a stored format: see docs/internals/formats.md.
@@ -31,6 +32,10 @@ type Record struct {
 	Writer   string `json:"writer"`
 	// Nonce makes each write differ from all others, also after a rollback.
 	Nonce uint64 `json:"nonce,string"`
+	// Written is the reading that came before this write. Noticed is the first reading on a primary for which
+	// Written has no time. It only gives the record an age, and does not show that this primary has all writes.
+	Written Stamp `json:"stamp,omitzero"`
+	Noticed Stamp `json:"noticed,omitzero"`
 	// Tokens is the highest token, index or leader's clock that a writer has seen.
 	Tokens int64 `json:"tokens,string"`
 	// Floor is above the tokens of a record that this one has replaced. A leader lifts its tokens to it.

@@ -103,6 +103,21 @@ func TestRecordOfVersion2(t *testing.T) {
 	}
 }
 
+// Its envelope has format 1, so that older builds read it.
+func TestRecordOfVersion3(t *testing.T) {
+	want := recordOf(200, 9, func(r *Record) {
+		r.Written = Stamp{Version: 1, Primary: "first", Time: 1_800_000_000_001, Wall: 1_800_000_000_002, Host: "billing-1"}
+		r.Noticed = Stamp{Version: 1, Primary: "second", Time: 1_800_000_000_003, Wall: 1_800_000_000_004}
+	})
+	fixture, err := os.ReadFile("testdata/record-version3.json")
+	if written := sealed(t, want, signerOf(t, fixtureSecret)); err != nil || !bytes.Equal(written, bytes.TrimSpace(fixture)) {
+		t.Errorf("the format has changed (%v):\n%s", err, written)
+	}
+	if got, err := OpenRecord(fixture, signerOf(t, fixtureSecret)); !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
 // Such a build keeps only the keys that it knows, and gets a mandate for any name.
 func TestWriterWithoutNamesLeavesOneBound(t *testing.T) {
 	text, err := json.Marshal(Limits{time.Minute, named(time.Second, "export", time.Hour)})
@@ -128,6 +143,8 @@ func TestLargestRecordFitsEveryStore(t *testing.T) {
 		records = append(records, fsm.Record{Lock: rand.Text() + ":done"})
 	}
 	r.Current, r.Closed, r.Work = r.Longest, Closed{1, r.Longest.TTL}, workcopy.Of(1, 1, records, true)
+	r.Written = readingAt(strings.Repeat("<", 64), 1<<40, 1<<40).Stamp(strings.Repeat("<", 64))
+	r.Noticed = r.Written
 	if size := len(sealed(t, r, nil)); size > arbiter.MaxRecordBytes || r.Work.LeftOut == 0 {
 		t.Errorf("%d bytes, %d left out", size, r.Work.LeftOut)
 	}

@@ -35,7 +35,7 @@ func (r *Record) Seal(sign Signer) ([]byte, error) {
 	}
 	e := envelope{Format: firstFormat, Record: text, MACs: sign.macs(text), Secret: r.Secret}
 	if r.Work.Packed != nil {
-		e.Format = RecordFormat
+		e.Format = PackedFormat
 	}
 	return json.Marshal(e)
 }
@@ -73,8 +73,8 @@ func decode(data []byte) (_ *Record, e envelope, _ error) {
 	if json.Unmarshal(data, &e) != nil || e.Format < firstFormat {
 		return nil, e, errDamaged
 	}
-	if e.Format > RecordFormat {
-		return nil, e, fmt.Errorf("the record has format %d, and this build reads up to %d: upgrade this instance", e.Format, RecordFormat)
+	if e.Format > PackedFormat {
+		return nil, e, fmt.Errorf("the record has format %d, and this build reads up to %d: upgrade this instance", e.Format, PackedFormat)
 	}
 	r := &Record{Secret: e.Secret}
 	if json.Unmarshal(e.Record, r) != nil || r.Cluster == 0 || r.Current.Grace <= 0 {

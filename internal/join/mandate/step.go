@@ -2,9 +2,7 @@ package mandate
 
 import (
 	"errors"
-	"slices"
-
-	"github.com/raftlock/raftlock/internal/join/census"
+	"time"
 )
 
 // Answer is what a read of the arbiter has brought.
@@ -13,6 +11,7 @@ type Answer struct {
 	Record  *Record
 	Foreign *Foreign
 	Version string
+	From    Reading
 
 	// Member is what the instance knows of itself after the read. Fresh is the record that it would create.
 	Member Member
@@ -38,6 +37,8 @@ const (
 	TurnOff
 	// Vacate writes Step.Record, which is a Vacancy.
 	Vacate
+	// Note writes Step.Record as it is. That is the record with the time at which it was first seen on this primary.
+	Note
 	// TakeOver replaces Step.Record by its Successor, unless the instance Yields.
 	TakeOver
 )
@@ -46,32 +47,76 @@ const (
 type Step struct {
 	Action Action
 	Record *Record
-	Reason TakeoverReason // of TakeOver
 	Why    error
 	// EndsMandate: the member gives its mandate up first, because a later generation has begun.
 	EndsMandate bool
+	// CountsDown: as far as the instance has seen, nobody renews the record, and it will take over.
+	CountsDown bool
+
+	// These are for TakeOver. Claim has Elapsed, and Yields explains Insists.
+	Reason  TakeoverReason
+	Elapsed time.Duration
+	Insists bool
 }
 
 // Decide takes an answer in, and returns what to do. s is the situation after the read.
 func (m *Machine) Decide(s *Situation, a *Answer) Step {
-	m.watch.Saw(a.Version, s.Now, s.LeaderAt, s.Grace)
-	m.Observe(s) // the answer may have taken long
+	m.take(s, a)
 	if a.Foreign != nil {
 		return m.decideForeign(s, a)
 	}
-	if next, ours := Renewable(a.Record, a.Member, a.Fresh); ours {
-		return m.decideOwn(s, a, &next)
+	if next, ok := m.renewable(s, a); ok {
+		return m.decideOwn(s, a, next)
 	}
 	return m.decideOther(s, a)
 }
 
-// decideOwn is for a record of this instance's generation. next is what it may write.
-func (m *Machine) decideOwn(s *Situation, a *Answer, next *Record) Step {
-	if m.at.State == Elector && m.mayBeReplaced(s) {
-		m.at.State = Candidate // unless the missing instance returns, the cluster heals by a takeover
+// DecideClose is Decide for the only voter, after its node has stopped. It returns the record to mark as closed, or false if that is not its own.
+func (m *Machine) DecideClose(s *Situation, a *Answer) (*Record, bool) {
+	m.take(s, a)
+	return m.renewable(s, a)
+}
+
+func (m *Machine) take(s *Situation, a *Answer) {
+	shown := a.Record
+	if a.Foreign != nil {
+		shown = a.Foreign.Record
 	}
+	isNew := m.watch.Saw(shown, a.From, s.Now, s.Grace)
+	m.Observe(s) // the answer may have taken long
+	if isNew && m.at.State == Candidate {
+		m.reach.sawRenewal(s)
+	}
+	if m.watch.Unchanged == 0 {
+		m.yields = false
+	}
+}
+
+// isIntact reports whether the record has lost no write, as far as anybody can tell (rule 7).
+func (m *Machine) isIntact(s *Situation, a *Answer) bool {
+	return a.Record != nil && !isRolledBack(s, a.Record) && m.watch.IsOnItsPrimary(a.Record)
+}
+
+func isRolledBack(s *Situation, read *Record) bool {
+	return s.Known.IsAfter(read) || read.Generation < s.Confirmed
+}
+
+// renewable is Renewable, unless a lost write may have been another instance's takeover (rule 7).
+func (m *Machine) renewable(s *Situation, a *Answer) (*Record, bool) {
+	next, ours := Renewable(a.Record, a.Member, a.Fresh)
+	if !ours || m.isIntact(s, a) {
+		return &next, ours
+	}
+	// The other one of a pair may have gone on alone, without waiting for this mandate. The leader marks them again.
+	next.Pair = Pair{}
+	cannotBeReplaced := a.Member.Supersedes != 0 // its mandate runs, or an operator vouches
+	return &next, cannotBeReplaced || next.Off   // nobody takes over a record that is off
+}
+
+// decideOwn is for a record that this instance may renew. next is what it would write.
+func (m *Machine) decideOwn(s *Situation, a *Answer, next *Record) Step {
 	read := a.Record
-	mayGoOnAlone := m.at.alone && read != nil && read.Pair != Pair{}
+	mayGoOnAlone := m.at.alone && m.isIntact(s, a) && read.Pair != Pair{}
 	restoresDeleted := s.Seat != 0 && read == nil && s.Known != nil
 	if (m.at.Renews() || restoresDeleted) && !mayGoOnAlone {
 		return Step{Action: Renew, Record: next}
@@ -85,35 +130,33 @@ func (m *Machine) decideOwn(s *Situation, a *Answer, next *Record) Step {
 	return m.followOrTakeOver(s, a, read)
 }
 
-// mayBeReplaced reports whether another instance may have taken over, although the record does not show it.
-// That needs an outage that has outlasted the mandate, in which a failover has lost the takeover's writes.
-// And it needs an instance that has stayed with the old database, so one that this member does not hear.
-func (m *Machine) mayBeReplaced(s *Situation) bool {
-	if s.MandateLeft > 0 || m.watch.SawWrite {
-		return false
-	}
-	isMissing := func(peer census.Report) bool { return !slices.Contains(s.Heard, peer.ID) && !peer.Closing }
-	return !s.HearsAllVoters || m.peersOf == s.Seat && slices.ContainsFunc(m.peers, isMissing)
-}
-
-// decideOther is for a record that this instance may not renew: it is missing, or of another generation.
+// decideOther is for a record that this instance may not renew: it is missing, of another generation, or has lost writes.
 func (m *Machine) decideOther(s *Situation, a *Answer) Step {
 	read, isMember := a.Record, s.Seat != 0
 	superseded := read != nil && s.Generation != 0 && read.Generation > s.Generation
-	// A newcomer would take a missing or closed record at once, while this cluster's leases may still run.
-	invitesNewcomer := read == nil || read.Closed.Node != 0 && s.Known.IsAfter(read)
 	knowsBetter := !m.at.HasLeader() && s.Known != nil && !s.Known.Off
 	switch {
 	case isMember && superseded:
 		step := m.followOrTakeOver(s, a, read)
 		step.EndsMandate = true
 		return step
-	case isMember && invitesNewcomer && knowsBetter:
+	case isMember && knowsBetter && invitesNewcomer(s, a):
 		return Step{Action: Vacate, Record: new(Vacancy(read, s.Known))}
 	case !isMember && a.Member.LeaderLacksArbiter && read != nil:
 		return Step{Action: Refuse, Why: errors.New("the leader has no arbiter, but the record is of a later generation: if no other instances of this cluster run, delete the record")}
 	}
 	return m.followOrTakeOver(s, a, read)
+}
+
+// invitesNewcomer reports whether a newcomer would take the record over while this cluster's leases may still run.
+// That is so if it is missing, or was rolled back to one that is closed or has an age.
+func invitesNewcomer(s *Situation, a *Answer) bool {
+	if a.Record == nil {
+		return true
+	}
+	age, _ := a.Record.Written.age(a.From)
+	looksEnded := a.Record.Closed.Node != 0 || age >= missedRenewals*s.renewalInterval()
+	return looksEnded && s.Known.IsAfter(a.Record)
 }
 
 // decideForeign replaces another cluster's record once it is clear that nobody renews it.
@@ -136,23 +179,60 @@ func (m *Machine) followOrTakeOver(s *Situation, a *Answer, read *Record) Step {
 	if m.at.HasLeader() {
 		return Step{Action: Follow}
 	}
-	reason, obstacle := MayTakeOver(read, m.contender(s, a, read))
+	if read == nil && s.Known == nil && s.HadRecord { // it was deleted while no instance ran, so it counts as abandoned
+		read = new(a.Fresh)
+		read.Longest = read.Current
+	}
+	c := m.contender(s, a, read)
+	reason, obstacle := MayTakeOver(read, c)
 	onlyDelaysItsEnd := s.IsClosing && (s.Seat == 0 || reason == WasClosed)
 	switch {
-	case obstacle != nil && m.CannotReachCluster(s):
-		return Step{Action: Wait, Why: s.Unreached}
 	case obstacle != nil:
-		return Step{Action: Wait, Why: obstacle}
+		return m.wait(s, a, &c, obstacle)
 	case s.IsStarting, onlyDelaysItsEnd:
 		return Step{Action: Wait, Why: errors.New("this instance is starting or stopping")}
 	}
-	return Step{Action: TakeOver, Record: read, Reason: reason}
+	step := Step{Action: TakeOver, Record: read, Reason: reason}
+	if m.yields && reason != Bootstrap { // a bootstrap has no record whose compare-and-swap could decide instead
+		step.Insists = m.watch.Unchanged-m.yieldsSince >= newest(read, s.Known).Longest.Grace
+	}
+	if step.Insists && reason == WasClosed { // others doubt the mark, and by now it is not needed
+		step.Reason = Abandoned
+	}
+	step.Elapsed = c.Elapsed(read, step.Reason)
+	return step
+}
+
+// wait is the step of a candidate that may not take over yet.
+func (m *Machine) wait(s *Situation, a *Answer, c *Contender, obstacle error) Step {
+	if unreached := m.CannotReachCluster(s); unreached != nil {
+		return Step{Action: Wait, Why: unreached}
+	}
+	step := Step{Action: Wait, Why: obstacle}
+	countdown, ok := errors.AsType[*Countdown](obstacle)
+	if !ok {
+		return step
+	}
+	m.countdownEnds = s.Now.Add(countdown.Left)
+	step.CountsDown = !m.watch.SawWrite || m.watch.Unchanged >= 2*c.Interval
+	if c.KeepsTime && m.watch.Unchanged >= missedRenewals*c.Interval {
+		if _, hasAge := a.Record.age(a.From); !hasAge {
+			step.Action, step.Record = Note, new(*a.Record)
+			step.Record.Noticed = m.watch.Since.Stamp("")
+		}
+	}
+	return step
 }
 
 func (m *Machine) contender(s *Situation, a *Answer, read *Record) Contender {
 	c := Contender{
-		Known: s.Known, Confirmed: s.Confirmed, Unchanged: m.watch.Unchanged, TrustsPair: m.watch.TrustsPair(s.LeaderAt), TrustsClosed: m.watch.TrustsClosed(),
-		Interval: s.renewalInterval(), KnowsCluster: s.KnowsCluster,
+		Known: s.Known, Unchanged: m.watch.Unchanged, Interval: s.renewalInterval(), IsIntact: m.isIntact(s, a), WasInterrupted: m.watch.WasInterrupted,
+		IsOutsider: m.reach.isOutsider || s.IsUndialable, HasLog: a.Member.Log != 0, KnowsCluster: s.KnowsCluster,
+	}
+	// The age of a record that was rolled back says nothing about the later writes.
+	if a.Record != nil && !isRolledBack(s, a.Record) && a.From.keepsTime() {
+		c.KeepsTime = true
+		c.Age, _ = a.Record.age(a.From)
 	}
 	if !s.HasJoin {
 		// A restart in the same place need not wait, unless the database was away, as it is during a restore.

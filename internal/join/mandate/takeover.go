@@ -29,19 +29,42 @@ const (
 type Contender struct {
 	// Known is the newest record that it has seen; it may be nil.
 	Known *Record
-	// Confirmed is the newest generation that it has belonged to or followed, or 0.
-	Confirmed int64
-	// Unchanged, TrustsPair and TrustsClosed are those of its Watch. Interval is its RenewalInterval.
-	Unchanged, Interval      time.Duration
-	TrustsPair, TrustsClosed bool
+	// Unchanged is that of its Watch. Interval is its RenewalInterval.
+	Unchanged, Interval time.Duration
+	// IsIntact: the record has lost no write, so its marks hold.
+	IsIntact bool
+	// KeepsTime: the record has an age, or gets one by a note. Age is 0 until then.
+	KeepsTime bool
+	Age       time.Duration
+	// WasInterrupted: it has seen an outage of the arbiter, from which a living cluster may return later than itself.
+	WasInterrupted bool
+	// IsOutsider: it could not reach a living cluster, or be reached by it.
+	IsOutsider bool
+
 	// Alone is its raft id if it has waited long enough for another voter. Otherwise it is 0.
-	Alone        uint64
-	KnowsCluster bool
+	Alone                uint64
+	HasLog, KnowsCluster bool
 	// Without Join, it cannot ask whether others run. So it waits a little longer, for them to write first.
 	//
 	// Defers: it has no log, and a survivor may have one. AwaitsRepair: it has not seen the cluster close,
 	// so the closed mark may come from a backup, and a running cluster may be about to replace it.
 	Defers, AwaitsRepair bool
+}
+
+// silence is for how long nobody has written the record.
+func (c *Contender) silence() time.Duration { return max(c.Age, c.Unchanged) }
+
+// Countdown is an obstacle to a takeover that ends by itself, unless a living cluster renews the record.
+type Countdown struct {
+	// Left is 0 if it waits for another instance.
+	Left time.Duration
+	text string
+}
+
+func (c *Countdown) Error() string { return c.text }
+
+func countdown(left time.Duration, format string, args ...any) *Countdown {
+	return &Countdown{left, fmt.Sprintf(format, args...)}
 }
 
 // ErrOff is why nobody takes over a record that is off.
@@ -55,40 +78,89 @@ func MayTakeOver(read *Record, c Contender) (TakeoverReason, error) {
 		return mayBootstrap(c)
 	}
 	r := newest(read, c.Known)
-	intact := read != nil && !c.Known.IsAfter(read) && read.Generation >= c.Confirmed // neither deleted nor rolled back
-	isClosed := intact && c.TrustsClosed && read.Closed.Node != 0
-	headStart := 2 * c.Interval
-	wait := r.Longest.Grace
-	switch {
-	case isClosed && c.AwaitsRepair:
-		wait = headStart
-	case isClosed:
-		wait = 0
-	case c.Defers:
-		wait += headStart
+	isClosed := c.IsIntact && read.Closed.Node != 0
+	reason, left := Abandoned, c.untilAbandoned(&r)
+	if isClosed {
+		reason, left = WasClosed, c.untilReopened()
+	}
+	if c.IsOutsider {
+		left = max(left, outsiderWait(&r, isClosed)-c.Unchanged)
 	}
 	switch {
 	case r.Off:
 		return "", ErrOff
-	case isClosed && c.Unchanged >= wait:
-		return WasClosed, nil
-	case intact && c.TrustsPair && read.Pair.Has(c.Alone):
+	case c.IsIntact && read.Pair.Has(c.Alone):
 		return LastOfTwo, nil
+	case left <= 0:
+		return reason, nil
+	case c.IsOutsider:
+		return "", countdown(left, "this instance could not connect with the cluster that ran at %.100q%s, so it lets other instances go first; "+
+			"if none does, it takes over in %v", r.Writer, r.onHost(), left.Round(time.Second))
 	case isClosed:
-		return "", fmt.Errorf("the cluster was shut down gracefully, and starts again in %v", (wait - c.Unchanged).Round(time.Second))
-	case c.Unchanged >= wait:
-		return Abandoned, nil
+		return "", countdown(left, "the cluster was shut down gracefully, and starts again in %v", left.Round(time.Second))
 	}
-	return "", fmt.Errorf("the arbiter's record was last written from %.100q; unless a voter renews it, an instance takes over in %v",
-		r.Writer, (wait - c.Unchanged).Round(time.Second))
+	return "", countdown(left, "the arbiter's record was last written from %.100q%s; unless a voter renews it, an instance takes over in %v",
+		r.Writer, r.onHost(), left.Round(time.Second))
+}
+
+// headStart is how long an instance waits for others that it cannot ask.
+func (c *Contender) headStart() time.Duration { return 2 * c.Interval }
+
+func (c *Contender) untilReopened() time.Duration {
+	if c.AwaitsRepair {
+		return c.headStart() - c.Unchanged
+	}
+	return 0
+}
+
+// untilAbandoned is the rest of the wait of rule 3.
+func (c *Contender) untilAbandoned(r *Record) time.Duration {
+	silence := r.Longest.Grace
+	if !c.KeepsTime {
+		if c.Defers {
+			silence += c.headStart()
+		}
+		return silence - c.Unchanged
+	}
+	// However old the record is, a living cluster gets the first try.
+	watch := missedRenewals * c.Interval
+	if c.WasInterrupted {
+		watch *= 2
+	}
+	if !c.HasLog {
+		// A takeover makes the record young again. If this process were killed during the pause, its successor
+		// would begin the whole wait anew. So it waits until it can grant at once, and a survivor goes first.
+		silence += max(r.Longest.TTL.Others, c.headStart())
+		watch += c.Interval / 2
+	}
+	return max(silence-c.silence(), watch-c.Unchanged)
+}
+
+// outsiderWait is for how long an outsider watches the record: two grace periods beyond what others need at most.
+func outsiderWait(r *Record, isClosed bool) time.Duration {
+	if isClosed {
+		return 2 * r.Longest.Grace
+	}
+	return 3*r.Longest.Grace + r.Longest.TTL.Others
+}
+
+// Elapsed is for how long the leases of the record's generation have already been running out.
+func (c *Contender) Elapsed(read *Record, reason TakeoverReason) time.Duration {
+	switch reason {
+	case WasClosed:
+		return c.silence()
+	case Abandoned:
+		return max(0, c.silence()-newest(read, c.Known).Longest.Grace)
+	}
+	return 0
 }
 
 func mayBootstrap(c Contender) (TakeoverReason, error) {
 	if c.KnowsCluster {
 		return "", errors.New("the arbiter has no record of this cluster: restart voters to restore the quorum, or run `raftlock recover --live`")
 	}
-	if c.Unchanged < missedRenewals*c.Interval { // a living cluster would write a deleted record again
-		return "", errors.New("the arbiter has no record, so a cluster is bootstrapped in a few seconds")
+	if left := missedRenewals*c.Interval - c.Unchanged; left > 0 { // a living cluster would write a deleted record again
+		return "", countdown(left, "the arbiter has no record, so a cluster is bootstrapped in a few seconds")
 	}
 	return Bootstrap, nil
 }
@@ -97,7 +169,10 @@ func mayBootstrap(c Contender) (TakeoverReason, error) {
 //
 // Among instances with the same record, the compare-and-swap decides, and this only chooses the best log.
 // But safety depends on it where there is no such record: at a bootstrap, and if instances have different ones.
-func Yields(self uint64, reason TakeoverReason, r *Record, asked []liverecovery.Survivor) error {
+//
+// A *Countdown lets another instance go first. That one may in turn wait for this one, or be unable to take over.
+// So an instance that insists, because it has yielded for a grace period, gets none.
+func Yields(self uint64, reason TakeoverReason, r *Record, asked []liverecovery.Survivor, insists bool) error {
 	own := liverecovery.Survivor{Answer: census.Answer{Report: census.Report{ID: self}}}
 	for _, s := range asked {
 		if s.Err == nil && s.Report.ID == self {
@@ -114,17 +189,17 @@ func Yields(self uint64, reason TakeoverReason, r *Record, asked []liverecovery.
 		case inAnotherCluster, knowsAnOlderCluster:
 			return fmt.Errorf("%s knows of a cluster that does not have the arbiter's record", s.Address)
 		case reason == WasClosed && errors.Is(s.Err, census.ErrOtherGeneration):
-			return fmt.Errorf("%s knows of another generation, so the closed record may come from a backup", s.Address)
+			return countdown(0, "%s knows of another generation, so the closed record may come from a backup", s.Address)
 		case nobodyListens:
 		case s.Err != nil:
 			unanswered = append(unanswered, s.Answer)
 		case s.HasLeader:
 			return fmt.Errorf("%s is connected to a leader", s.Report.Name)
-		case s.Report.ArbiterFails, s.Report.ID == self:
+		case s.Report.ArbiterFails, s.Report.ID == self, insists:
 		case sameRecord && s.Log.Compare(&own.Log) > 0:
-			return fmt.Errorf("%s has a better log, and is about to take over", s.Report.Name)
+			return countdown(0, "%s has a better log, and is about to take over", s.Report.Name)
 		case !sameRecord && goesFirst(&s.Report, &own.Report):
-			return fmt.Errorf("%s is about to start the cluster; if that lasts, check that both instances use the same arbiter", s.Report.Name)
+			return countdown(0, "%s is about to start the cluster; if that lasts, check that both instances use the same arbiter", s.Report.Name)
 		}
 	}
 	if reason == Bootstrap {
@@ -161,9 +236,11 @@ func aheadOfClock(floor int64, now time.Time) int64 {
 type Claim struct {
 	Takeover // without its pause
 	// Last is the highest index or token in its log, and Left is what that holds. Both are zero without a log.
-	Last   int64
-	Left   fsm.Survey
-	Random uint64
+	Last int64
+	Left fsm.Survey
+	// Elapsed is that of its Contender. The pauses are shorter by that.
+	Elapsed time.Duration
+	Random  uint64
 }
 
 // Successor returns the first record of the next generation, and how long each lock must wait.
@@ -181,9 +258,9 @@ func Successor(read, known *Record, fresh Record, c *Claim) (r Record, pause fsm
 	switch c.Reason {
 	case LastOfTwo: // its log has all leases and tokens
 	case WasClosed:
-		pause = read.Closed.Pause
+		pause = read.Closed.Pause.After(c.Elapsed)
 	default:
-		pause, lastToken = r.Longest.TTL, r.lastToken()
+		pause, lastToken = r.Longest.TTL.After(c.Elapsed), r.lastToken()
 	}
 	pause = pause.Covering(fsm.Leases{Others: time.Duration(c.Left.Pause)})    // of an earlier takeover, or of an operator's restore
 	r.Generation = aheadOfClock(lastToken+1, c.At) + int64(c.Random%1_000_000) // two instances may come to the same floor

@@ -36,15 +36,15 @@ func TestReasonsForATakeover(t *testing.T) {
 		"one of the pair":           {recordOf(200, 9, paired), Contender{Alone: 2}, LastOfTwo},
 		"another than the pair":     {recordOf(200, 9, paired), Contender{Alone: 3}, ""},
 		"rolled back to a pair":     {recordOf(200, 3, paired), Contender{Alone: 2, Known: recordOf(200, 9)}, ""},
-		"pair after an outage":      {recordOf(200, 9, paired), Contender{Alone: 2}, ""},
-		"closed after an outage":    {recordOf(200, 9, closed), Contender{}, ""},
+		"pair after a failover":     {recordOf(200, 9, paired), Contender{Alone: 2}, ""},
+		"closed after a failover":   {recordOf(200, 9, closed), Contender{}, ""},
 		"closed, but it cannot ask": {recordOf(200, 9, closed), Contender{Unchanged: 5 * time.Second, AwaitsRepair: true}, ""},
 		"closed, and not repaired":  {recordOf(200, 9, closed), Contender{Unchanged: 6 * time.Second, AwaitsRepair: true}, WasClosed},
 		"defers":                    {recordOf(200, 9), Contender{Unchanged: time.Minute, Defers: true}, ""},
 		"no pair, and not alone":    {recordOf(200, 9), Contender{}, ""},
 	} {
-		trusts := !strings.HasSuffix(name, "after an outage")
-		c.c.Interval, c.c.TrustsPair, c.c.TrustsClosed = 3*time.Second, trusts, trusts
+		hasLostWrites := c.read == nil || c.c.Known.IsAfter(c.read) || strings.HasSuffix(name, "after a failover")
+		c.c.Interval, c.c.IsIntact = 3*time.Second, !hasLostWrites
 		if got, err := MayTakeOver(c.read, c.c); got != c.want || (err == nil) != (got != "") {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -76,8 +76,14 @@ func TestTakeoverYieldsToOthers(t *testing.T) {
 		{Bootstrap, other(census.Report{KnowsCluster: true}, liverecovery.Remains{}), "knows of a cluster"},
 	} {
 		self := other(census.Report{ID: 5, Arbiter: 1}, liverecovery.Remains{Log: liverecovery.Log{Term: 1, Index: 5}})
-		if err := Yields(5, c.reason, recordOf(200, 9), []liverecovery.Survivor{c.other, self}); !strings.Contains(fmt.Sprint(err), c.want) {
+		asked := []liverecovery.Survivor{c.other, self}
+		err := Yields(5, c.reason, recordOf(200, 9), asked, false)
+		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s beside %+v: %v", c.reason, c.other, err)
+		}
+		onlyOrders := c.want == "better log" || c.want == "same arbiter"
+		if still := Yields(5, c.reason, recordOf(200, 9), asked, true); (still != nil) != (err != nil && !onlyOrders) {
+			t.Errorf("%s beside %+v, if it insists: %v", c.reason, c.other, still)
 		}
 	}
 }

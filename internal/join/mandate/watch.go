@@ -2,61 +2,72 @@ package mandate
 
 import "time"
 
-// maxQuietGap is the longest time between two answers that is no interruption. It is shorter than
-// the 6 s that the other voter of a pair waits before it takes over.
-const maxQuietGap = 5 * time.Second
-
 // Watch is what an instance concludes from its reads of the record. The zero value is ready.
 //
-// While the arbiter does not answer, its database may fail over to a replica that lacks the last writes.
-// Those may be renewals, or another instance's takeover. So the record can look unchanged, although it was not.
+// A database may fail over to a replica that lacks the last writes. Those may be renewals, or another
+// instance's takeover. So on another primary, the record can look unchanged, although it was not.
+// A store that names no primary counts as having a new one after each interruption.
 type Watch struct {
-	// Unchanged is for how long the answers have shown the same version, without an interruption.
+	// Unchanged is for how long one primary has shown the same write, without an interruption.
 	// So a living cluster also gets the first try after an outage.
 	Unchanged time.Duration
-	// SawWrite is true if the version has changed since the last interruption, or since the first answer.
-	// So the present database has had a writer, and that one has not missed a takeover.
+	// SawWrite is true if a new write has appeared since the last interruption, or since the first answer.
 	SawWrite bool
-	// HasFailed is true if any request has failed.
-	HasFailed bool
+	// HasFailed is true if any request has failed. WasInterrupted is true if the instance has lost sight of a record that it had read.
+	HasFailed, WasInterrupted bool
+	// Since is when this primary has first shown the present write to this process.
+	Since Reading
 
-	version       string
-	answeredAt    time.Time // the last answer
-	failed        bool      // a request has failed since then
-	interruptedAt time.Time // the last time that it has lost sight of the record
+	write      write
+	answeredAt time.Time // the last answer
+	failed     bool      // a request has failed since then
+	failedOver bool      // the primary has changed since the present write appeared
 }
 
-// Saw takes an answer of the arbiter. leaderAt is when the instance has last heard a leader, or zero.
-func (w *Watch) Saw(version string, now, leaderAt time.Time, grace time.Duration) {
-	gap := now.Sub(w.answeredAt)
+// write identifies a write of the record; the zero value stands for none. A note changes the store's version, but is no write.
+type write struct {
+	generation      int64
+	sequence, nonce uint64
+}
+
+// Saw takes an answer of the arbiter. r is nil if the record is missing. It reports whether the answer shows a new write.
+func (w *Watch) Saw(r *Record, from Reading, now time.Time, grace time.Duration) (isNew bool) {
+	var shown write
+	if r != nil {
+		shown = write{r.Generation, r.Sequence, r.Nonce}
+	}
+	isFirst, gap := w.answeredAt.IsZero(), now.Sub(w.answeredAt)
+	interrupted := !isFirst && (w.failed || gap > grace/2)
+	otherPrimary := !isFirst && (from.Primary != w.Since.Primary || interrupted && from.Primary == "")
+	isNew = !isFirst && shown != w.write
 	switch {
-	case w.failed || gap > grace/2:
+	case isFirst, interrupted, otherPrimary:
 		w.Unchanged, w.SawWrite = 0, false
-	case version != w.version:
+	case isNew:
 		w.Unchanged, w.SawWrite = 0, true
 	default:
 		w.Unchanged += min(gap, 2*RenewalInterval(grace))
 	}
-	if !leaderAt.IsZero() && min(gap, now.Sub(leaderAt)) > maxQuietGap {
-		w.interruptedAt = now
+	if isFirst || otherPrimary || isNew {
+		w.Since, w.failedOver = from, otherPrimary
 	}
-	w.version, w.answeredAt, w.failed = version, now, false
+	w.WasInterrupted = w.WasInterrupted || !isFirst && w.failed
+	w.write, w.answeredAt, w.failed = shown, now, false
+	return isNew
 }
 
 // Failed takes a request without an answer, or another reason to doubt what was read.
-func (w *Watch) Failed(now time.Time) {
+func (w *Watch) Failed() {
 	w.Unchanged, w.SawWrite, w.failed = 0, false, true
 	w.HasFailed = true
-	if !w.answeredAt.IsZero() { // at its start, a service often waits for its database
-		w.interruptedAt = now
+}
+
+// IsOnItsPrimary reports whether the last answer has come from the primary on which its record was written.
+// Then no later write is lost. Where the store or the writer names no primary, this process knows only of the
+// changes that it has seen itself.
+func (w *Watch) IsOnItsPrimary(r *Record) bool {
+	if r != nil && r.Written.primary() != "" && w.Since.Primary != "" {
+		return r.Written.primary() == w.Since.Primary
 	}
+	return !w.failedOver
 }
-
-// TrustsPair reports whether the instance has kept sight of the record since it last heard a leader.
-// Otherwise the other voter may have taken over, in a write that is lost. A process that has never heard one cannot know.
-func (w *Watch) TrustsPair(leaderAt time.Time) bool {
-	return !leaderAt.IsZero() && !w.interruptedAt.After(leaderAt)
-}
-
-// TrustsClosed reports whether a closed mark cannot be one that a failover has brought back, as far as this process has seen.
-func (w *Watch) TrustsClosed() bool { return w.interruptedAt.IsZero() || w.SawWrite }

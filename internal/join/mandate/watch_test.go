@@ -7,38 +7,61 @@ import (
 
 func TestWatchBeginsAgainAfterAnInterruption(t *testing.T) {
 	var w Watch
-	see := func(version string, second int64, want time.Duration, sawWrite bool) {
+	see := func(sequence uint64, primary string, second int64, want time.Duration, sawWrite bool) {
 		t.Helper()
-		if w.Saw(version, time.Unix(second, 0), time.Time{}, time.Minute); w.Unchanged != want || w.SawWrite != sawWrite {
+		if w.Saw(recordOf(200, sequence), Reading{Primary: primary}, time.Unix(second, 0), time.Minute); w.Unchanged != want || w.SawWrite != sawWrite {
 			t.Errorf("at %d s: %+v", second, w)
 		}
 	}
-	see("a", 1, 0, false)
-	see("a", 4, 3*time.Second, false)
-	see("a", 14, 9*time.Second, false)
-	see("b", 15, 0, true)
-	see("b", 18, 3*time.Second, true)
-	w.Failed(time.Unix(19, 0))
-	see("c", 20, 0, false)
-	see("d", 21, 0, true)
-	see("d", 24, 3*time.Second, true)
-	see("d", 55, 0, false) // it was frozen
+	see(1, "a", 1, 0, false)
+	see(1, "a", 4, 3*time.Second, false)
+	see(1, "a", 14, 9*time.Second, false)
+	see(2, "a", 15, 0, true)
+	see(2, "a", 18, 3*time.Second, true)
+	w.Failed()
+	see(3, "a", 20, 0, false)
+	see(4, "a", 21, 0, true)
+	see(4, "a", 24, 3*time.Second, true)
+	see(4, "a", 55, 0, false) // it was frozen
+	see(4, "a", 58, 3*time.Second, false)
+	see(4, "b", 59, 0, false) // no request has failed
 }
 
-func TestWatchNotesWhenItLostSightOfTheRecord(t *testing.T) {
-	at := func(second int64) time.Time { return time.Unix(second, 0) }
-	var w Watch
-	if w.Failed(at(1)); !w.TrustsClosed() || w.TrustsPair(time.Time{}) {
-		t.Error("waiting for the database at the start counts, or a new process trusts a pair")
+func TestWatchKnowsWhetherThePrimaryHasChanged(t *testing.T) {
+	writtenOn := func(primary string, sequence uint64) *Record {
+		return recordOf(200, sequence, func(r *Record) { r.Written = Reading{Primary: primary}.Stamp("") })
 	}
-	w.Saw("a", at(2), time.Time{}, time.Minute)
-	if w.Saw("a", at(12), at(10), time.Minute); !w.TrustsPair(at(10)) {
-		t.Error("a follower's rare reads count")
+	type answer struct {
+		record  *Record // nil is a failed request
+		primary string
 	}
-	if w.Saw("a", at(18), at(10), time.Minute); w.TrustsPair(at(10)) || !w.TrustsPair(at(19)) {
-		t.Error("a slow answer does not count, or counts after a leader was heard")
-	}
-	if w.Failed(at(20)); w.TrustsPair(at(19)) || w.TrustsClosed() {
-		t.Error("a failure does not count")
+	old, next := recordOf(200, 1), recordOf(200, 2)
+	noticed := recordOf(200, 1, func(r *Record) { r.Noticed = Reading{Primary: "b"}.Stamp("") })
+	for name, c := range map[string]struct {
+		answers []answer
+		want    bool
+	}{
+		"a restart":                               {[]answer{{writtenOn("a", 1), "a"}, {}, {writtenOn("a", 1), "a"}}, true},
+		"a failover before this process":          {[]answer{{writtenOn("a", 1), "b"}}, false},
+		"a write that has landed on a successor":  {[]answer{{writtenOn("a", 1), "b"}, {writtenOn("a", 2), "b"}}, false},
+		"a renewal after a failover":              {[]answer{{writtenOn("a", 1), "b"}, {writtenOn("b", 2), "b"}}, true},
+		"an older writer, and a restart":          {[]answer{{old, "a"}, {}, {old, "a"}}, true},
+		"an older writer, and a failover":         {[]answer{{old, "a"}, {next, "b"}}, false},
+		"an older writer, a failover and a note":  {[]answer{{old, "a"}, {old, "b"}, {noticed, "b"}}, false},
+		"no primary, and a wait at the start":     {[]answer{{}, {old, ""}}, true},
+		"no primary, and a failed request":        {[]answer{{old, ""}, {}, {old, ""}, {old, ""}}, false},
+		"no primary, and a write after a failure": {[]answer{{old, ""}, {}, {old, ""}, {next, ""}}, true},
+	} {
+		var w Watch
+		for second, a := range c.answers {
+			if a.record == nil {
+				w.Failed()
+			} else {
+				w.Saw(a.record, Reading{Primary: a.primary}, time.Unix(int64(second), 0), time.Minute)
+			}
+		}
+		if w.IsOnItsPrimary(c.answers[len(c.answers)-1].record) != c.want {
+			t.Errorf("%s: want %v", name, c.want)
+		}
 	}
 }

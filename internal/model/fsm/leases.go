@@ -66,6 +66,15 @@ func (l Leases) Covering(o Leases) Leases {
 	return both
 }
 
+// After returns what is left of the bounds when that much time has passed.
+func (l Leases) After(elapsed time.Duration) Leases {
+	rest := Leases{Others: max(0, l.Others-elapsed)}
+	for lock, length := range l.ByName {
+		rest.Add(lock, length-elapsed)
+	}
+	return rest
+}
+
 func (l *Leases) raiseOthers(length time.Duration) {
 	l.Others = length
 	maps.DeleteFunc(l.ByName, func(_ string, listed time.Duration) bool { return listed <= length })

@@ -1,0 +1,172 @@
+package mandate
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+// process is one instance's Machine, with a store that holds one record and whose clock is right.
+type process struct {
+	Machine
+	situation Situation
+	member    Member
+	record    *Record
+	primary   string
+}
+
+var epoch = time.Unix(1_800_000_000, 0)
+
+// newProcess starts an instance without a log, so long after the record was written on primary "a".
+func newProcess(r *Record, after time.Duration) *process {
+	p := &process{record: r, primary: "a"}
+	p.situation = Situation{Now: epoch, Grace: time.Minute, ReportInterval: time.Second / 4, ReportTimeout: 2 * time.Second, Address: "own:1"}
+	p.renewedBy("other:1")
+	p.situation.Now = epoch.Add(after)
+	return p
+}
+
+func (p *process) reading() Reading { return Reading{p.primary, p.situation.Now, p.situation.Now} }
+
+func (p *process) renewedBy(writer string) {
+	r := *p.record
+	r.Sequence, r.Writer, r.Written, r.Noticed = r.Sequence+1, writer, p.reading().Stamp("web-7"), Stamp{}
+	p.record = &r
+}
+
+func (p *process) becomeVoter() *process {
+	p.situation.Seat, p.situation.Generation, p.situation.Confirmed = 1, p.record.Generation, p.record.Generation
+	p.member = Member{Generation: p.record.Generation, Node: 1, Log: 1}
+	return p
+}
+
+func (p *process) visit() Step {
+	_ = p.situation.Learn(p.record, false) // it does not serve: no error
+	p.member.Known = p.situation.Known
+	p.Observe(&p.situation)
+	p.BeginVisit(p.situation.Now)
+	step := p.Decide(&p.situation, &Answer{Record: p.record, From: p.reading(), Member: p.member})
+	if step.Action == Note {
+		p.record = step.Record
+	}
+	return step
+}
+
+// run visits whenever that is due, until the instance would write a generation or a renewal, or its life ends.
+func (p *process) run(life time.Duration) (step Step, took time.Duration) {
+	for ; took <= life; took += p.situation.ReportInterval {
+		if p.Observe(&p.situation) {
+			if step = p.visit(); step.Action != Wait && step.Action != Note {
+				break
+			}
+		}
+		p.situation.Now = p.situation.Now.Add(p.situation.ReportInterval)
+	}
+	return step, took
+}
+
+func TestWaitCountsFromTheLastWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		p             *process
+		took, elapsed time.Duration
+	}{
+		"no log, at once":  {newProcess(recordOf(200, 9), 0), 90 * time.Second, 30 * time.Second},
+		"no log, later":    {newProcess(recordOf(200, 9), 50*time.Second), 42 * time.Second, 30 * time.Second},
+		"no log, long ago": {newProcess(recordOf(200, 9), time.Hour), 10500 * time.Millisecond, 58 * time.Minute},
+		"a log, at once":   {newProcess(recordOf(200, 9), 0).becomeVoter(), time.Minute, 0},
+		"a log, long ago":  {newProcess(recordOf(200, 9), time.Hour).becomeVoter(), 9 * time.Second, 58 * time.Minute},
+	} {
+		step, took := c.p.run(time.Hour)
+		inTime := took >= c.took && took <= c.took+time.Second/2
+		if step.Reason != Abandoned || !inTime || step.Elapsed < c.elapsed || step.Elapsed > c.elapsed+c.elapsed/50 {
+			t.Errorf("%s: after %v, %+v", name, took, step)
+		}
+	}
+}
+
+func TestNoteLetsTheWaitOnAnotherPrimaryOutliveAProcess(t *testing.T) {
+	record := newProcess(recordOf(200, 9, closed), 0).record
+	const failover, life = time.Hour, 15 * time.Second
+	for started := time.Duration(0); started < 2*time.Minute; started += life {
+		p := newProcess(record, failover+started)
+		p.record, p.primary = record, "b"
+		step, took := p.run(life)
+		if record = p.record; step.Action != TakeOver {
+			continue
+		}
+		if step.Reason != Abandoned || started+took < 90*time.Second || record.Written.Primary != "a" {
+			t.Errorf("%v after the failover: %+v", started+took, step)
+		}
+		return
+	}
+	t.Error("no process has taken over")
+}
+
+func TestOnlyARunningMandateRenewsARecordThatMayHaveLostWrites(t *testing.T) {
+	for name, c := range map[string]struct {
+		change   func(*process)
+		want     Action
+		keepPair bool
+	}{
+		"the same primary":           {func(*process) {}, Renew, true},
+		"another primary":            {func(p *process) { p.primary = "b" }, Wait, false},
+		"another one, and a mandate": {func(p *process) { p.primary, p.member.Supersedes = "b", 200 }, Renew, false},
+		"another one, but it is off": {func(p *process) { p.primary, p.record.Off = "b", true }, Renew, false},
+		"a rollback":                 {func(p *process) { p.situation.Known = recordOf(200, 99) }, Vacate, false},
+	} {
+		p := newProcess(recordOf(200, 9, paired), 2*time.Minute).becomeVoter()
+		p.situation.HearsMajority = true
+		c.change(p)
+		step := p.visit()
+		if step.Action != c.want || (step.Record != nil && step.Record.Pair.IsComplete()) != c.keepPair {
+			t.Errorf("%s: %+v", name, step)
+		}
+	}
+}
+
+func TestOutsiderLetsOthersGoFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		writer    string
+		unreached error
+		renewals  int
+		says      string
+		waits     time.Duration
+	}{
+		"a writer that has just exited": {"other:1", errors.New("refused"), 2, "takes over in", 0},
+		"a cluster behind a firewall":   {"other:1", errors.New("timeout"), 4, `on host "web-7", but this instance cannot reach it at other:1`, 2 * time.Minute},
+		"the same address":              {"own:1", nil, 4, `on host "web-7", which advertises the same address`, 2 * time.Minute},
+	} {
+		p := newProcess(recordOf(200, 9), 0)
+		p.situation.Unreached = c.unreached
+		step := p.visit()
+		for range c.renewals - 1 {
+			p.situation.Now = p.situation.Now.Add(3 * time.Second)
+			p.renewedBy(c.writer)
+			step = p.visit()
+		}
+		if !strings.Contains(step.Why.Error(), c.says) || step.CountsDown {
+			t.Errorf("%s: %+v", name, step)
+		}
+		p.situation.Now = p.situation.Now.Add(3 * time.Second)
+		p.renewedBy(c.writer)
+		closed(p.record)
+		if step, took := p.run(time.Hour); step.Reason != WasClosed || took != c.waits {
+			t.Errorf("%s: after %v, %+v", name, took, step)
+		}
+	}
+}
+
+func TestCandidateInsistsAfterYieldingForAGracePeriod(t *testing.T) {
+	p := newProcess(recordOf(200, 9, closed), 0)
+	p.situation.HasJoin = true
+	for begun := p.situation.Now; ; p.situation.Now = p.situation.Now.Add(3 * time.Second) {
+		step, yielded := p.visit(), p.situation.Now.Sub(begun)
+		if step.Insists != (yielded >= time.Minute) || step.Insists != (step.Reason == Abandoned) {
+			t.Fatalf("after %v: %+v", yielded, step)
+		}
+		if p.Yielded(); step.Insists {
+			return
+		}
+	}
+}

@@ -102,7 +102,7 @@ const (
 	refused   setback = iota // another call would fail in the same way, or no time is left for it
 	leftQueue                // the request is spent, but the caller's wait is not over
 	outage                   // the cluster could not serve, or the grant expired on its way
-	paused                   // a recovered cluster grants nothing yet
+	paused                   // a recovered cluster grants nothing yet, or a takeover is about to bring one back
 	outlasted                // the cluster does not count time without a leader, so the client gave the wait up first
 )
 
@@ -125,7 +125,7 @@ func (a *acquisition) setbackOf(ctx context.Context, err error, asked time.Time)
 		return outage
 	case missedGrant(err), endedEarly:
 		return leftQueue
-	case isPaused(err):
+	case isPaused(err), unserved && clientenv.AwaitsTakeover(a.pending.client):
 		return paused
 	case gaveUp(err) && waitedOut && ctx.Err() == nil:
 		return outlasted
@@ -182,17 +182,20 @@ func (o *holdOptions) prepare(ctx context.Context, c RaftLockClient, begun time.
 }
 
 // persist makes a call that must succeed before the work can start. With WithWait it
-// repeats the call, as take does, until that time has passed since begun.
+// repeats the call, as take does, until that time has passed since begun. Without, it only awaits a takeover.
 func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.Time, call func(context.Context) error) error {
 	own := clientenv.Clock(c)
 	within := o.req.WaitTimeout
-	if within == 0 {
-		return call(ctx)
+	if within != 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = own.WithTimeout(ctx, within-own.Now().Sub(begun))
+		defer cancel()
 	}
-	ctx, cancel := own.WithTimeout(ctx, within-own.Now().Sub(begun))
-	defer cancel()
 	for {
 		err := call(ctx)
+		if within == 0 && !o.awaitsTakeover(ctx, c, err) {
+			return err
+		}
 		broke := errors.Is(err, codeError(pb.ErrorCode_INTERNAL_ERROR)) // only of a write is that ErrUnavailable, too
 		if errors.Is(err, ErrLockLost) || !isTransient(err) && !errors.Is(err, ErrTimeout) && !broke {
 			return asTimeout(ctx, err)
@@ -201,6 +204,11 @@ func (o *holdOptions) persist(ctx context.Context, c RaftLockClient, begun time.
 			return endedAfter(ctx, err)
 		}
 	}
+}
+
+// awaitsTakeover reports whether a call that has failed may wait on, because its instance is about to bring the cluster back.
+func (o *holdOptions) awaitsTakeover(ctx context.Context, c RaftLockClient, err error) bool {
+	return err != nil && o.req.Wait && ctx.Err() == nil && clientenv.AwaitsTakeover(c)
 }
 
 // endedAfter is the error of attempts that went on until ctx ended. The last one failed

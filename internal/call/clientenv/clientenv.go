@@ -54,6 +54,16 @@ func Problem(client any) string {
 	return ""
 }
 
+// AwaitsTakeover reports whether the instance to which a client belongs counts down to a takeover, after which it serves.
+func AwaitsTakeover(client any) bool {
+	for layer := range layers(client) {
+		if c, ok := layer.(interface{ AwaitsTakeover() bool }); ok {
+			return c.AwaitsTakeover()
+		}
+	}
+	return false
+}
+
 // Logger returns the logger of client, or else that of reached, or else one that discards. It names the process in each record.
 // reached is the client of this module that a call through client has reached, or nil.
 func Logger(client, reached any) *slog.Logger {

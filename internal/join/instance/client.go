@@ -23,6 +23,9 @@ func (c hostClient) ClusterProblem() string {
 	return c.in.problem(&k)
 }
 
+// AwaitsTakeover is for package clientenv.
+func (c hostClient) AwaitsTakeover() bool { return c.in.awaitsTakeover() }
+
 func (c hostClient) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
 	if req != nil && c.isMember() {
 		return seatBackend{in: c.in}.GetStatus(ctx, req)

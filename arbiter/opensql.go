@@ -38,6 +38,8 @@ import (
 //
 // # The table
 //
+// A cluster with scheduled jobs or Once has a second row, whose name is "raftlock:work:" and the name.
+//
 // The store needs the rights SELECT, INSERT and UPDATE on the table. It creates the table if that is
 // missing, or you apply [Schema]. In PostgreSQL, a table that the store creates is closed to the roles
 // anon, anonymous, web_anon and authenticated, whatever the default privileges. The member logs a

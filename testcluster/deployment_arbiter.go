@@ -21,6 +21,7 @@ type Arbiter struct {
 	mu       sync.Mutex
 	record   []byte
 	version  string
+	work     workRow
 	writes   int
 	requests int
 	primary  int           // counts the restores
@@ -94,8 +95,10 @@ func (a *Arbiter) Backup() (restore func()) { return a.backup(1) }
 func (a *Arbiter) backup(newPrimaries int) (restore func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	record, version := a.record, a.version
-	return func() { a.change(func() { a.record, a.version, a.primary = record, version, a.primary+newPrimaries }) }
+	record, version, work := a.record, a.version, a.work
+	return func() {
+		a.change(func() { a.record, a.version, a.work, a.primary = record, version, work, a.primary+newPrimaries })
+	}
 }
 
 // Requests returns how many reads and writes the instances have begun.
@@ -173,6 +176,10 @@ func (l arbiterLink) LoadFromPrimary(ctx context.Context) (record []byte, versio
 }
 
 func (l arbiterLink) Swap(ctx context.Context, version string, record []byte) error {
+	return l.write(ctx, func(ctx context.Context) error { return l.Store().Swap(ctx, version, record) })
+}
+
+func (l arbiterLink) write(ctx context.Context, swap func(context.Context) error) error {
 	var lost bool
 	var lateBy time.Duration
 	l.change(func() {
@@ -186,10 +193,10 @@ func (l arbiterLink) Swap(ctx context.Context, version string, record []byte) er
 		l.late.Add(1)
 		time.AfterFunc(lateBy, func() {
 			defer l.late.Done()
-			_ = l.Store().Swap(context.Background(), version, record) // nobody waits for it
+			_ = swap(context.Background()) // nobody waits for it
 		})
 		return errAnswerLost
 	}
-	err := l.Store().Swap(ctx, version, record)
+	err := swap(ctx)
 	return cmp.Or(l.travel(ctx), err)
 }

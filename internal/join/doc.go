@@ -7,7 +7,7 @@
 //	bootstrap     whether a new cluster may begin, without an arbiter
 //	liverecovery  whether survivors may go on, when an operator asks
 //	mandate       with an arbiter: who may lead, and when a cluster may begin or recover
-//	workcopy      which finished work the arbiter's record keeps
+//	workcopy      which finished work the arbiter keeps, in its record or in a second row
 //	census        what the answers of the instances show
 //
 // These observe, and carry the decisions out:

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
@@ -461,9 +462,9 @@ func TestCopyOfFinishedWorkIsBounded(t *testing.T) {
 			check(t, err)
 		}
 		time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
-		data, _, err := s.Arbiter().Store().Load(t.Context())
-		if left := only.Metrics(t.Context()).Instance.Arbiter.RecordsLeftOut; err != nil || left == 0 || len(data) > 66<<10 {
-			t.Errorf("%d bytes, %d records left out, %v", len(data), left, err)
+		data, _ := s.workRow()
+		if left := only.Metrics(t.Context()).Instance.Arbiter.RecordsLeftOut; left == 0 || len(data) < 32<<10 || len(data) > 66<<10 {
+			t.Errorf("%d bytes, %d records left out", len(data), left)
 		}
 		s.says(s.health(only), "do not fit")
 	})
@@ -614,14 +615,17 @@ func TestFiveHundredJobsOutliveAllInstances(t *testing.T) {
 		time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour - 20*time.Second)))
 		work(s.Instances()[0].Client(), time.Minute)
 		time.Sleep(2 * mandate.RenewalInterval(arbiterGrace))
-		data, _, err := s.Arbiter().Store().Load(t.Context())
-		t.Logf("the record has %d bytes", len(data))
+		data, _ := s.workRow()
+		t.Logf("the row has %d bytes", len(data))
 		s.Kill(s.Instances()...)
 		next := s.Start("")
 		s.servesWithin(healTime)
-		records, unpacked := s.record().Work.Beyond(0, 0)
+		data, _ = s.workRow() // the new leader has written it
+		row, err := workcopy.OpenRow(data, nil)
+		check(t, err)
+		records, err := row.Work.Beyond(0, 0)
 		work(next.Client(), 20*time.Second)
-		if check(t, errors.Join(err, unpacked)); runs.Load() != 500 || len(records) != 500 {
+		if check(t, err); runs.Load() != 500 || len(records) != 500 {
 			t.Errorf("%d runs, %d records", runs.Load(), len(records))
 		}
 	})

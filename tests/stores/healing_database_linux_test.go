@@ -85,7 +85,8 @@ type storedRecord struct {
 	Record struct {
 		Generation int64 `json:"generation,string"`
 		Sequence   int
-		Tokens     int64 `json:"tokens,string"`
+		Tokens     int64               `json:"tokens,string"`
+		Work       struct{ Apart any } // nil unless the finished work is in a second row
 	}
 	size int
 }

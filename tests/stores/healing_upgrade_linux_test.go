@@ -40,19 +40,20 @@ func rollUpAndBack(f *fleet, withoutJoin bool, mishap func(*upgrade)) {
 	f.fillHistory(f.remote, 0, 12)
 	f.await("the record has more than 4 KiB of jobs", func() bool { return f.stored().size > 6<<10 })
 
-	u.rollTo(u.current, 2, mishap)
-	u.rollTo(u.released, 1, mishap)
+	u.rollTo(u.current, true, mishap)
+	u.rollTo(u.released, false, mishap)
 	if !u.quorumLost {
 		f.keep(f.remote)
 	}
 }
 
-func (u *upgrade) rollTo(version fleetConfig, format int, mishap func(*upgrade)) {
+func (u *upgrade) rollTo(version fleetConfig, usesSecondRow bool, mishap func(*upgrade)) {
 	u.t.Helper()
 	u.fleetConfig = version
 	old := u.instances()
 	u.replace(old[0]).tell("hold-long long")
 	u.settle()
+	u.await("the record has the finished work", func() bool { return u.stored().Record.Work.Apart == nil })
 	if got := u.stored().Format; got != 1 {
 		u.t.Errorf("the record has format %d while the release is a member", got)
 	}
@@ -62,7 +63,7 @@ func (u *upgrade) rollTo(version fleetConfig, format int, mishap func(*upgrade))
 			u.replace(p).tell("hold-long long")
 		}
 	}
-	u.await(fmt.Sprint("the record has format ", format), func() bool { return u.stored().Format == format })
+	u.await(fmt.Sprint("the finished work is in a second row: ", usesSecondRow), func() bool { return (u.stored().Record.Work.Apart != nil) == usesSecondRow })
 	u.awaitTolerance()
 	u.ask("probe", "probed", u.running...)
 	u.awaitEvent(time.Now(), "", "holds", "long")

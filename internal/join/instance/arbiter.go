@@ -33,6 +33,7 @@ type arbitration struct {
 	machine mandate.Machine
 	ledger  mandate.Ledger
 	logged  arbiterLog
+	work    workRow
 }
 
 // arbitrate runs until the instance ends. Only an error of the disk ends the instance.

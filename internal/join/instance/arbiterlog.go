@@ -11,11 +11,12 @@ import (
 // arbiterLog is what the log has said about the arbiter.
 type arbiterLog struct {
 	warnedAt, leftOutAt, overflowAt, unreachedAt time.Time
-	mandated, off                                bool
+	mandated, off, exposed                       bool
 }
 
 func (a *arbitration) logChanges(s *mandate.Situation) {
 	k, audit := a.currentState(), a.cfg.Audit.With("instance", a.Name())
+	a.logExposure()
 	a.logFailure(&k, audit)
 	a.logOwnState(&k, s, audit)
 	if r := k.arbiter.known; r != nil && a.machine.State() == mandate.Leader {
@@ -69,5 +70,14 @@ func (a *arbitration) logRecord(r *mandate.Record, overflow time.Duration, audit
 	if overflow > 0 && time.Since(l.overflowAt) >= 10*warnInterval {
 		l.overflowAt = time.Now()
 		a.log.Warn("too many locks have a long TTL to record them by name; a takeover would pause all locks", "limit", fsm.MaxNamedLeases, "pause", overflow)
+	}
+}
+
+// logExposure passes on what a SQL store has found out about the grants on its table.
+func (a *arbitration) logExposure() {
+	store, ok := a.cfg.Arbiter.(interface{ Exposure() string })
+	if ok && !a.logged.exposed && store.Exposure() != "" {
+		a.logged.exposed = true
+		a.log.Warn(store.Exposure())
 	}
 }

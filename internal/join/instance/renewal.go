@@ -13,7 +13,6 @@ import (
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/contacts"
 	"github.com/raftlock/raftlock/internal/join/mandate"
-	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
@@ -55,6 +54,7 @@ func (a *arbitration) renew(s *seat, after *read, next *mandate.Record) error {
 	if manual := a.currentState().arbiter.manual; manual.Reason != "" {
 		next.Began, next.Longest.TTL = manual, next.Longest.TTL.Covering(fsm.Leases{Others: manual.Pause})
 	}
+	a.work.due = nil
 	granted, err := a.review(s, next)
 	if err != nil {
 		return nil // the seat has ended or is stuck, which is no fault of the arbiter
@@ -77,6 +77,7 @@ func (a *arbitration) renew(s *seat, after *read, next *mandate.Record) error {
 		granted.TTL, granted.Tokens, granted.Floor = next.Current.TTL, next.Tokens, next.Floor
 		a.setMandate(s, after.begun, granted)
 		a.hurry() // the next view tells the followers of a longer TTL
+		a.saveWork(s)
 	}
 	return err
 }
@@ -130,8 +131,8 @@ func (a *arbitration) review(s *seat, next *mandate.Record) (permit replica.Mand
 
 	enrolment, learnerNotReported := a.enrolment(v.Roster, s, next.ID)
 	allAreCurrent := !slices.ContainsFunc(a.contacts(), func(c contacts.Contact) bool { return c.RecordFormat < mandate.PackedFormat })
-	mayPack := allAreCurrent && (enrolment.NotReported == 0 || next.Work.Packed != nil)
-	next.Work = workcopy.Of(v.Term, v.Index, state.Survey.Records, mayPack)
+	mayPack := allAreCurrent && (enrolment.NotReported == 0 || next.Work.AllowsPacking())
+	a.copyWork(next, &v.Review, state.Survey.Records, mayPack)
 	a.noteLongLeases(next, &state, allAreCurrent)
 
 	mayChange := mandate.Mark(next, mandate.Pair{A: v.Pair[0], B: v.Pair[1]}, v.Roster.Voters(), enrolment)

@@ -51,6 +51,10 @@ func (a *arbitration) tryTakeover(got *read, step *mandate.Step) (tried bool, _ 
 		return false, nil
 	}
 
+	row, err := a.loadWork(read, k.arbiter.known)
+	if err != nil {
+		return true, err
+	}
 	from, err := inTurn(a.Instance, a.stopForTakeover)
 	if err != nil || from == nil {
 		return true, err
@@ -58,7 +62,7 @@ func (a *arbitration) tryTakeover(got *read, step *mandate.Step) (tried bool, _ 
 	began := mandate.Takeover{Reason: reason, Instance: a.Name(), At: time.Now().UTC(), FromLog: from.log.Index != 0}
 	claim := &mandate.Claim{Takeover: began, Last: from.last, Left: from.survey, Elapsed: step.Elapsed, Random: startup.RandomID()}
 	next, pause := mandate.Successor(read, k.arbiter.known, fresh, claim)
-	next.Work = mandate.NewestWork(next.Work, asked)
+	next.Work = mandate.NewestWork(a.workOf(&next, row), asked)
 	switch {
 	case reason == mandate.LastOfTwo && !read.Pair.Describes(from.node, from.log.Seats):
 		err = errors.New("the record names a pair, but the voters have changed since")
@@ -209,7 +213,7 @@ func (in *Instance) logTakeover(r *mandate.Record, jobRecords int) {
 
 // mayPack reports whether the leader has found that all instances read a packed copy of finished work.
 func (k *knowledge) mayPack() bool {
-	return k.arbiter.known != nil && k.arbiter.known.Work.Packed != nil
+	return k.arbiter.known != nil && k.arbiter.known.Work.AllowsPacking()
 }
 
 // unsavedWork is for an instance that takes over, although this one has the better log.

@@ -108,6 +108,7 @@ func TestRecordOfVersion3(t *testing.T) {
 	want := recordOf(200, 9, func(r *Record) {
 		r.Written = Stamp{Version: 1, Primary: "first", Time: 1_800_000_000_001, Wall: 1_800_000_000_002, Host: "billing-1"}
 		r.Noticed = Stamp{Version: 1, Primary: "second", Time: 1_800_000_000_003, Wall: 1_800_000_000_004}
+		r.Work = workcopy.Copy{LeftOut: 5, Apart: &workcopy.Apart{Term: 6, Now: 7_000_000_000}}
 	})
 	fixture, err := os.ReadFile("testdata/record-version3.json")
 	if written := sealed(t, want, signerOf(t, fixtureSecret)); err != nil || !bytes.Equal(written, bytes.TrimSpace(fixture)) {

@@ -1,5 +1,5 @@
 // Package workcopy copies the records of jobs and of Once from the lock table into the arbiter's
-// record, so that finished work outlives the last disk.
+// record, or into a row beside it, so that finished work outlives the last disk.
 package workcopy
 
 import (
@@ -22,7 +22,7 @@ import (
 const (
 	// MaxBytes bounds a copy.
 	MaxBytes = 64 << 10
-	// Each write of the arbiter's record repeats the copy. So one above packAbove is compressed, and a
+	// Each write of the arbiter's record may repeat the copy. So one above packAbove is compressed, and a
 	// compressed one keeps the history of jobs only up to maxPackedHistory.
 	packAbove, maxPackedHistory = 4 << 10, 16 << 10
 	// maxUnpacked bounds the work of compressing, and the memory of unpacking.
@@ -37,6 +37,8 @@ type Copy struct {
 	// Packed replaces Records in format 2 of the arbiter's record. It is their JSON, compressed with DEFLATE.
 	Packed  []byte `json:"packed,omitempty"`
 	LeftOut int    `json:"left_out,omitempty"`
+	// Apart takes the place of the term, the index and the records while those are in a Row.
+	Apart *Apart `json:"apart,omitempty"`
 }
 
 // Record is an fsm.Record.

@@ -119,14 +119,14 @@ func (p *plan) run(ctx context.Context, out io.Writer) error {
 
 // takeTurn starts new processes, and gives them each load.
 func (p *plan) takeTurn(ctx context.Context, s system) (results []result, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+time.Duration(len(p.loads))*(p.duration+callLimit))
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute+time.Duration(1+len(p.loads))*(p.duration+callLimit))
 	defer cancel()
 	processes, err := startService(ctx, s, p.dir)
 	if err != nil {
 		return nil, err
 	}
 	defer processes.stop()
-	if _, err := processes.measure(load{rate: 100}, p.duration/5); err != nil { // it opens the connections
+	if _, err := processes.measure(load{rate: 2 * instances}, p.duration); err != nil { // it opens the connections, and lets the start fade away
 		return nil, err
 	}
 	for _, l := range p.loads {

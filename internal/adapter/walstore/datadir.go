@@ -71,6 +71,7 @@ func isSameFile(a, b string) bool {
 // dirLock keeps other stores out of a directory.
 type dirLock struct {
 	file         *fileutil.LockedFile // LOCK
+	info         fs.FileInfo          // of file
 	unlockItself func() error
 }
 
@@ -99,22 +100,22 @@ func tryLockDir(dir string) (dirLock, error) {
 	if err != nil {
 		return dirLock{}, err
 	}
+	info, err := file.Stat()
+	if err != nil {
+		return dirLock{}, errors.Join(err, file.Close())
+	}
 	unlock, err := lockItself(dir)
 	if err != nil {
 		return dirLock{}, errors.Join(err, file.Close())
 	}
-	return dirLock{file, unlock}, nil
+	return dirLock{file, info, unlock}, nil
 }
 
 // checkLock returns an error if the directory has lost the file that this store has locked.
 // etcd's code would make a deleted directory again, and nothing would keep a second process out.
 func (s *Store) checkLock() error {
-	held, err := s.lock.file.Stat()
-	if err != nil {
-		return err
-	}
 	found, err := os.Stat(filepath.Join(s.dir, lockName))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(held, found) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(s.lock.info, found) {
 		return fmt.Errorf("the data directory %s, or its %s, was deleted or replaced while in use: restart the member", s.dir, lockName)
 	}
 	return err

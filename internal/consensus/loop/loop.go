@@ -208,7 +208,9 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		if l.cfg.Rest != nil {
 			ticks.Rested(r, l.cfg.Rest.wake(l.inbox))
 		}
-		pulse.Restart()
+		if !in.onlyHeartbeats() || !r.IsQuiet() {
+			pulse.Restart()
+		}
 		r.Begin(now)
 		r.SetDelay(runqueue.Delay())
 		l.allowance.Store(int64(r.Allowance()))
@@ -242,7 +244,8 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 }
 
 // newPulse returns a stopped ticker. While it runs, the replica's Pulse is sent at each tick.
-// It runs only during turns, so an idle member is not woken.
+// It runs only during turns that can be long. Go may wake a process even for a timer that was
+// stopped, so an idle member must not start it.
 func (l *Loop) newPulse(r *replica.Replica) clock.Ticker {
 	pulse := l.life.Clock.NewTicker(l.cfg.Tick)
 	pulse.Stop()

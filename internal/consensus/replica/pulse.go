@@ -46,6 +46,14 @@ func (r *Replica) noteStanding() {
 	}
 }
 
+// IsQuiet reports whether ticks and heartbeats cannot make a turn long: there is no entry to apply,
+// and no call to end.
+func (r *Replica) IsQuiet() bool {
+	last, _ := r.log.LastIndex() // never fails in memory
+	calls := len(r.waiters.attached) + len(r.waiters.forwarded) + len(r.forwards.away) + len(r.forwards.parted)
+	return r.applied == last && calls == 0 && r.Idle()
+}
+
 // Pulse returns a leader's heartbeats, or a follower's answer to one. The owner sends them at
 // each tick of a long turn. Unlike all other methods, any goroutine may call it.
 //

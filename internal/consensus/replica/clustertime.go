@@ -14,7 +14,8 @@ import (
 // between them. These rules see to that. The tests named TestRule have the same numbers.
 //
 //  1. Each applied entry, and each loaded snapshot, becomes the anchor: its stamp, and the
-//     instant of applying it. So a quiet cluster loses hardly any time at a failover.
+//     instant of applying it. So a quiet cluster loses only the time until the next heartbeat,
+//     which tells followers of the commit.
 //  2. Only time in contact with a leader counts. A new leader starts at the anchor, plus the
 //     time until the old leader's last message. A jump between two turns counts only up to
 //     maxJump: a paused member had no contact.

@@ -54,7 +54,8 @@ func TestRule1TwoQuietFailovers(t *testing.T) {
 	_, gap2 := l.failover(second)
 	left := l.freedAfter("a", time.Minute)
 	gaps := gap1 + gap2
-	requireBetween(t, "lived", 16*time.Second+gaps+left, 30*time.Second+gaps-slack, 30*time.Second+gaps+slack)
+	untilApplied := time.Duration(heartbeatTicks(testElectionTicks)) * testTick // followers hear of the last commit with a heartbeat
+	requireBetween(t, "lived", 16*time.Second+gaps+left, 30*time.Second+gaps-slack, 30*time.Second+gaps+slack+untilApplied)
 }
 
 func TestRule2LeaderlessGapIsNotCharged(t *testing.T) {

@@ -53,6 +53,8 @@
 //     uncommitted, so the follower must not count this time as cluster time.
 //   - tellDelay: LogTerm and RejectHint of MsgHeartbeatResp, and of a granted vote or pre-vote, carry
 //     a busy sender's scheduling delay.
+//   - tellNoHurry: RejectHint of a MsgAppResp that accepts says that nobody at this follower waits
+//     for the commit.
 //
 // We change when things happen:
 //
@@ -61,8 +63,8 @@
 //     disk. We assume that raft puts that write into the same Ready as the requests.
 //   - pausesElection: raft gets no ticks while a vote waits for a slow disk. We assume that it
 //     needs ticks only for progress.
-//   - commitNotices: a message or write that has only a new commit index waits up to 1 ms for the
-//     next append. We assume that raft repeats that index in the next append.
+//   - commitNotices: a message or write that has only a new commit index waits for the next append
+//     or heartbeat. We assume that raft repeats that index in both.
 //   - DialRefused: if the leader's address refuses connections, followers forget it and campaign at
 //     once. We assume that raft runs with PreVote and ReadOnlySafe, so a wrong guess does no harm.
 package replica

@@ -57,6 +57,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 			r.hearFrom(from) // or dropSilent would send it back at every tick
 		}
 	case frame.Read:
+		r.hurryNotices() // its member must apply all that is committed
 		r.admitForwarded(&Call{Read: ReadIndex, from: from, session: session, id: m.ID, Patience: HoldLimit + r.Allowance()}, arrived)
 	case frame.Change:
 		c := &Call{Change: m.Change, from: from, session: session, id: m.ID, Patience: r.requestTimeout}

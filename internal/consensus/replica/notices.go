@@ -11,16 +11,23 @@ import (
 // commitNotices delays the messages that only say that entries are committed: to a
 // peer an append without entries, to the disk a hard state with a new commit index.
 // Sent at once, they would double the messages of every commit. The next real
-// append says the same, so a notice waits a moment for it.
+// append says the same, so a notice waits for it.
+//
+// Callers get their results from the leader, so usually nobody waits for a notice. It leaves with
+// the next heartbeat at the latest, and a follower's at the next tick. But notices are urgent while a
+// follower serves reads or watches, and after a change of the leader or the members.
 type commitNotices struct {
 	peers map[uint64]*raftpb.Message
 	disk  *raftpb.Message
 	since time.Time // when the oldest began to wait; zero if none waits
 
+	urgentTicks int  // for how long notices are still urgent
+	released    bool // all that wait leave in this turn
+
 	term, vote uint64 // of the last hard state that went to the disk
 }
 
-// maxNoticeDelay is how late a follower may hear of a commit while its leader is idle.
+// maxNoticeDelay is how long an urgent notice waits.
 const maxNoticeDelay = time.Millisecond
 
 func newCommitNotices() commitNotices { return commitNotices{peers: map[uint64]*raftpb.Message{}} }
@@ -35,9 +42,13 @@ func (n *commitNotices) toPeer(m *raftpb.Message, now time.Time, out *Output) {
 		}
 		delete(n.peers, m.GetTo())
 	}
-	if notice := n.peers[m.GetTo()]; notice != nil && m.GetType() == raftpb.MsgTimeoutNow {
+	switch notice := n.peers[m.GetTo()]; {
+	case notice == nil:
+	case m.GetType() == raftpb.MsgTimeoutNow:
 		out.Messages = append(out.Messages, notice) // it may commit the promotion of this successor
 		delete(n.peers, m.GetTo())
+	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() >= max(notice.GetCommit(), notice.GetIndex()):
+		delete(n.peers, m.GetTo()) // the peer has all entries, and the heartbeat commits them
 	}
 	out.Messages = append(out.Messages, m)
 }
@@ -67,9 +78,14 @@ func (n *commitNotices) wait(now time.Time) {
 	}
 }
 
-// due is how long the notices may still wait; false if none waits.
+// tick lets one tick pass. release says that the notices must not wait for a later one.
+func (n *commitNotices) tick(release bool) {
+	n.urgentTicks, n.released = max(0, n.urgentTicks-1), n.released || release
+}
+
+// due is how long urgent notices may still wait; false if none waits.
 func (n *commitNotices) due(now time.Time) (time.Duration, bool) {
-	if n.since.IsZero() {
+	if n.since.IsZero() || n.urgentTicks == 0 {
 		return 0, false
 	}
 	return max(0, maxNoticeDelay-now.Sub(n.since)), true
@@ -80,7 +96,7 @@ func (n *commitNotices) flush(now time.Time, out *Output) {
 	if len(n.peers) == 0 && n.disk == nil {
 		n.since = time.Time{} // appends have replaced them, and the next notice gets the whole delay
 	}
-	if left, waits := n.due(now); !waits || left > 0 {
+	if left, urgent := n.due(now); !n.released && (!urgent || left > 0) {
 		return
 	}
 	for _, peer := range slices.Sorted(maps.Keys(n.peers)) {
@@ -90,5 +106,35 @@ func (n *commitNotices) flush(now time.Time, out *Output) {
 	if n.disk != nil {
 		out.Appends = append(out.Appends, n.disk)
 	}
-	n.disk, n.since = nil, time.Time{}
+	n.disk, n.since, n.released = nil, time.Time{}, false
+}
+
+// hurryNotices makes notices urgent for an election timeout. That bridges the gap between two calls of a watch.
+func (r *Replica) hurryNotices() { r.notices.urgentTicks = r.cfg.ElectionTicks }
+
+// noHurryVersion in RejectHint of an accepted append says that its sender needs no urgent notice.
+// raft does not use the field there. Older builds neither read nor set it, so they get urgent notices.
+const noHurryVersion = 1
+
+func acceptsAppend(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgAppResp && !m.GetReject() }
+
+// tellNoHurry marks a follower's answers, unless it has watchers, or lacks its leader's first entry.
+func (r *Replica) tellNoHurry(answers []*raftpb.Message) {
+	if r.leads() || r.stampTerm != r.term {
+		return
+	}
+	for _, m := range answers {
+		if acceptsAppend(m) && (r.cfg.Watchers == nil || !r.cfg.Watchers.IsWatched()) {
+			m.RejectHint = new(uint64(noHurryVersion))
+		}
+	}
+}
+
+// noteHurry takes a follower's answer to an append. After a refusal, an empty append may be raft's next probe.
+func (r *Replica) noteHurry(m *raftpb.Message) {
+	fromFollower := m.GetType() == raftpb.MsgAppResp && m.GetFrom() != r.cfg.Self
+	canWait := acceptsAppend(m) && m.GetRejectHint() == noHurryVersion
+	if fromFollower && !canWait {
+		r.hurryNotices()
+	}
 }

@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"encoding/hex"
 	"testing"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // only lets these nodes talk to each other, and cuts all others off.
@@ -115,6 +117,7 @@ func TestSlowDiskLearnsNoCommitOfAReplacedEntry(t *testing.T) {
 
 func TestReplacedNoticeDoesNotHurryTheNextOne(t *testing.T) {
 	n, now := newCommitNotices(), time.Unix(1, 0)
+	n.urgentTicks = 1
 	var out Output
 	for _, entries := range [][]*raftpb.Entry{nil, {{}}, nil} {
 		n.toPeer(&raftpb.Message{Type: raftpb.MsgApp.Enum(), To: new(uint64(2)), Entries: entries}, now, &out)
@@ -123,5 +126,95 @@ func TestReplacedNoticeDoesNotHurryTheNextOne(t *testing.T) {
 	}
 	if len(out.Messages) != 1 {
 		t.Errorf("%d messages were sent, want only the append", len(out.Messages))
+	}
+}
+
+// settledCluster returns a leader and a follower, just after a heartbeat, while notices are not urgent.
+func settledCluster(t *testing.T) (l *harness, leader, follower *testNode) {
+	l = newHarness(t, 3)
+	leader, follower = l.nodes[0], l.nodes[1]
+	l.elect(leader)
+	for l.pass(2 * testElection); leader.r.beat != leader.r.ticks; {
+		l.pass(testTick)
+	}
+	return l, leader, follower
+}
+
+// passNoticeDelay lets the time of an urgent notice pass, but no tick.
+func (l *harness) passNoticeDelay() {
+	l.jump(maxNoticeDelay)
+	for _, n := range l.nodes {
+		l.turn(n, 0)
+	}
+	l.settle()
+}
+
+func TestHeartbeatReplacesANoticeThatNobodyWaitsFor(t *testing.T) {
+	l, leader, follower := settledCluster(t)
+	c := l.submit(leader, acquireOf("a", "holder"))
+	l.settle()
+	if l.passNoticeDelay(); len(c.Done) == 0 || follower.owner("a") != "" {
+		t.Fatalf("the caller has %d answers, and the follower knows the holder %q", len(c.Done), follower.owner("a"))
+	}
+	l.turn(leader, heartbeatTicks(testElectionTicks))
+	if len(follower.inbox) != 1 || follower.inbox[0].GetType() != raftpb.MsgHeartbeat {
+		t.Errorf("the follower gets %v, want only a heartbeat", follower.inbox)
+	}
+	l.settle()
+	l.pass(testTick)
+	for _, n := range l.nodes {
+		if hard, _, _ := n.log.InitialState(); n.owner("a") != "holder" || hard.GetCommit() != leader.r.commit {
+			t.Errorf("node %d knows the holder %q, and has stored %v", n.id, n.owner("a"), hard)
+		}
+	}
+}
+
+type watched struct{}
+
+func (watched) Record(int64, []string) {}
+func (watched) Ring([]int64)           {}
+func (watched) Reset(int64)            {}
+func (watched) IsWatched() bool        { return true }
+
+func TestWatchedFollowerGetsUrgentNotices(t *testing.T) {
+	l, leader, follower := settledCluster(t)
+	follower.r.cfg.Watchers = watched{}
+	l.submit(leader, acquireOf("a", "holder"))
+	l.settle()
+	if l.passNoticeDelay(); follower.owner("a") != "holder" {
+		t.Error("the follower has not heard of the commit")
+	}
+}
+
+// The follower stores the entry only after the leader has confirmed its read, so no heartbeat commits it.
+func TestReadAtAFollowerMakesNoticesUrgent(t *testing.T) {
+	l, leader, follower := settledCluster(t)
+	follower.diskHung = true
+	l.submit(leader, acquireOf("a", "holder"))
+	l.settle()
+	read := &Call{Read: ReadIndex, Patience: time.Second, Done: make(chan struct{}, 2)}
+	read.Arrive(l.now)
+	follower.r.Submit(read)
+	l.turn(follower, 0)
+	l.settle()
+	l.mendDisks(follower)
+	if l.passNoticeDelay(); len(read.Done) == 0 {
+		t.Error("the read waits for a heartbeat")
+	}
+}
+
+// Other builds read this answer, so the sample never changes.
+func TestNoHurryOfVersion1(t *testing.T) {
+	_, leader, follower := settledCluster(t)
+	m := &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: &follower.id}
+	follower.r.tellNoHurry([]*raftpb.Message{m})
+	if sent, err := proto.Marshal(m); err != nil || hex.EncodeToString(sent) != "080418025801" {
+		t.Errorf("it sends %x (%v)", sent, err)
+	}
+	for hint, urgent := range []bool{true, false, true} { // of an older build, this one, and a later one
+		m.RejectHint, leader.r.notices.urgentTicks = new(uint64(hint)), 0
+		if leader.r.noteHurry(m); (leader.r.notices.urgentTicks > 0) != urgent {
+			t.Errorf("hint %d: notices are urgent for %d ticks", hint, leader.r.notices.urgentTicks)
+		}
 	}
 }

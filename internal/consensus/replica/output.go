@@ -49,6 +49,7 @@ func (r *Replica) send(m *raftpb.Message) {
 	case m.GetTo() == raft.LocalAppendThread:
 		r.tellCommit(m.GetResponses())
 		r.tellDelay(m.GetResponses()...)
+		r.tellNoHurry(m.GetResponses())
 		r.yieldToCandidate(m.GetResponses())
 		r.notices.toDisk(m, r.now, &r.out)
 	case m.GetTo() == raft.LocalApplyThread:

@@ -201,6 +201,7 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 		r.dispatch(r.reads.takeAll()) // ask again: raft confirms a waiting read only when a peer answers
 	}
 	r.roster = next
+	r.hurryNotices()
 	if c.Kind == membership.Bind {
 		r.log.floor = next.Index
 	}

@@ -67,6 +67,8 @@ type Watchers interface {
 	Ring(tokens []int64)
 	// Reset tells the revision of a snapshot that has replaced the table.
 	Reset(revision int64)
+	// IsWatched reports whether a call waits for such news.
+	IsWatched() bool
 }
 
 // Replica is the synchronous core of a member. Its owner begins a turn, hands in
@@ -260,6 +262,7 @@ func (r *Replica) Tick(given, done uint64) {
 	if r.leads() && r.ticks-r.beat >= heartbeatTicks(r.cfg.ElectionTicks) {
 		r.beat = r.ticks // raft counts alike
 	}
+	r.notices.tick(!r.leads() || r.beat == r.ticks)
 	r.dispatch(r.proposals.expire(r.moment))
 	r.expireForwards()
 	r.expireReads()
@@ -316,6 +319,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return err
 	}
 	r.noteDelay(m)
+	r.noteHurry(m)
 	r.heedPreVote(m)
 	r.noteHandOver(m)
 	r.noteOwnVote(m)

@@ -21,6 +21,9 @@ type simGrant struct {
 
 func (*simWatcher) Ring([]int64) {}
 
+// IsWatched changes now and then, so that commit notices are urgent in some phases only.
+func (w *simWatcher) IsWatched() bool { return w.records/64%4 == 0 }
+
 func (w *simWatcher) Reset(revision int64) { w.revision, w.grants = revision, nil }
 
 func (w *simWatcher) Record(revision int64, ids []string) {

@@ -98,6 +98,13 @@ func (l *Log) Reset(revision int64) {
 	}
 }
 
+// IsWatched reports whether there is a watch or a bell.
+func (l *Log) IsWatched() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mu.places > 0
+}
+
 // admit gives a call n places, if one is free. An identity gets three quarters of the places
 // that others leave. "" may take all.
 func (l *Log) admit(identity string, n int) bool {

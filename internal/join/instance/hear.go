@@ -58,7 +58,7 @@ func (in *Instance) hearView(leader *census.Report, v *protocol.View) {
 	if outdated || !in.mayFollow(leader, v) {
 		return
 	}
-	if v.Index > k.view.Index {
+	if v.Index > k.view.Index || v.Next != k.view.Next {
 		in.hurry()
 	}
 	k.Cluster, k.Pause, v.LeaderCloses = leader.Cluster, v.Pause, leader.Closing

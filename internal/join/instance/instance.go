@@ -173,20 +173,47 @@ func (in *Instance) run() error {
 	in.overdue = time.NewTimer(in.interval)
 	defer in.overdue.Stop()
 	for {
+		var leaderChanged <-chan struct{}
+		if s := in.currentSeat(); s != nil {
+			leaderChanged = s.loop.Leader().Outdated()
+		}
 		if err := in.turn(); err != nil {
 			return err
 		}
+		if err := in.awaitTurn(ticker.C, leaderChanged); err != nil {
+			return err
+		}
+	}
+}
+
+// awaitTurn returns when the next turn is due, or with the error that ends the instance. While all is
+// calm, only a leader wakes at ticks, and only to look for a missing voter: the probes of a rollout rely on that.
+func (in *Instance) awaitTurn(ticks <-chan time.Time, leaderChanged <-chan struct{}) error {
+	k := in.currentState()
+	calm := in.isCalm(&k)
+	if calm {
+		in.overdue.Reset(time.Until(k.viewDue))
+	}
+	if calm && (k.seat == nil || !k.seat.node.IsLeader()) {
+		ticks = nil
+	}
+	for {
 		select {
-		case <-ticker.C:
+		case <-ticks:
+			if calm {
+				in.hurryIfVoterIsMissing(k.seat)
+				continue
+			}
+		case <-leaderChanged:
+			in.hurryPolls()
 		case <-in.overdue.C:
 		case <-in.wake:
 		case task := <-in.tasks:
-			if err := task(); err != nil {
-				return err
-			}
+			return task()
 		case <-in.life.Ctx.Done():
 			return context.Cause(in.life.Ctx)
 		}
+		return nil
 	}
 }
 

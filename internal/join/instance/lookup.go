@@ -3,6 +3,7 @@ package instance
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/join/census"
@@ -49,6 +50,8 @@ func (in *Instance) lookUp() {
 			pause = in.reportTimeout() / 2
 		case k.conflict != "", in.cfg.Relocate != nil && !k.located: // a later answer of DNS may settle that
 			in.refreshListed()
+		default: // nothing is to do while the last view counts
+			pause = max(pause, time.Until(k.viewAt.Add(in.usualTimeout)))
 		}
 		ended = in.life.Pause(in.life.Ctx, pause)
 	}

@@ -77,6 +77,15 @@ func (in *Instance) lead() {
 	}
 }
 
+// hurryIfVoterIsMissing neither blocks nor sends a message.
+func (in *Instance) hurryIfVoterIsMissing(s *seat) {
+	s.loop.Do(func(r *replica.Replica) {
+		if len(r.Contacts().Missing) > 0 {
+			in.hurry()
+		}
+	})
+}
+
 // collect takes the result of the last step, and reports whether none is under way.
 func (p *pilot) collect() bool {
 	select {

@@ -17,13 +17,32 @@ type poll struct {
 	stop   context.CancelFunc
 }
 
+// expectsChange reports whether the leader's view has a change of the members in sight.
+func (k *knowledge) expectsChange() bool {
+	return k.view.Next.Action != autopilot.None || len(k.view.Missing) > 0
+}
+
 // reportPause is the time from an answer of the leader to the next report. The packets of a report
-// cost more than its contents, so a non-member reports half as often while no change is in sight.
+// cost more than its contents, so an instance reports half as often while no change is in sight.
 func (in *Instance) reportPause(k *knowledge) time.Duration {
-	if _, listed := k.view.Seat(k.Name); listed || k.view.Next.Action != autopilot.None || len(k.view.Missing) > 0 {
+	if k.expectsChange() {
 		return in.interval
 	}
 	return 2 * in.interval
+}
+
+// isCalm reports whether the next turn can wait until the view is due, unless there is news.
+func (in *Instance) isCalm(k *knowledge) bool {
+	hasFreshView := time.Now().Before(k.viewDue)
+	isStartingOrClosing := !chans.IsClosed(in.ready) || k.closing
+	return hasFreshView && !k.expectsChange() && !isStartingOrClosing
+}
+
+// hurryPolls makes each poll report now.
+func (in *Instance) hurryPolls() {
+	for _, p := range in.polls {
+		chans.Signal(p.wake)
+	}
 }
 
 // takeView stores a leader's view. The next one may take the pause, and one interval for its way. in.mu is held.

@@ -65,7 +65,7 @@ func TestInstanceThatTheLeaderFindsFirstCorrectsItsAddress(t *testing.T) {
 	})
 }
 
-func TestIdleNonMemberReportsTwiceASecond(t *testing.T) {
+func TestIdleInstanceReportsTwiceASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)
 		s.withClients("d", "e", "f")
@@ -73,7 +73,7 @@ func TestIdleNonMemberReportsTwiceASecond(t *testing.T) {
 		before := s.traffic.repeats.Load()
 		time.Sleep(seconds * time.Second)
 		reports := (s.traffic.repeats.Load() - before) / 2 // each has an answer
-		if most := int64(seconds*(4*followers+2*clients) + followers + clients); reports > most {
+		if most := int64(seconds*2*(followers+clients) + followers + clients); reports > most {
 			t.Errorf("%d reports, want at most %d", reports, most)
 		}
 	})
@@ -82,7 +82,6 @@ func TestIdleNonMemberReportsTwiceASecond(t *testing.T) {
 func TestReportsAreFrequentWhileAChangeIsInSight(t *testing.T) {
 	in := &Instance{interval: time.Second}
 	for name, v := range map[string]protocol.View{
-		"it has a seat":      {Seats: []autopilot.Seat{{Name: "d"}}},
 		"a step is next":     {Next: autopilot.Step{Action: autopilot.Wait}},
 		"a voter is missing": {Missing: []string{"a"}},
 	} {

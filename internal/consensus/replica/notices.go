@@ -13,22 +13,26 @@ import (
 // Sent at once, they would double the messages of every commit. The next real
 // append says the same, so a notice waits for it.
 //
-// Callers get their results from the leader, so usually nobody waits for a notice. It leaves with
-// the next heartbeat at the latest, and a follower's at the next tick. But notices are urgent while a
-// follower serves reads or watches, and after a change of the leader or the members.
+// Callers get their results from the leader, so usually nobody waits for a notice. A peer's leaves
+// with the next heartbeat at the latest. The disk's waits for a pause in the appends, so that it delays none.
+// But notices are urgent while a follower serves reads or watches, and after a change of the leader or the members.
 type commitNotices struct {
 	peers map[uint64]*raftpb.Message
 	disk  *raftpb.Message
 	since time.Time // when the oldest began to wait; zero if none waits
 
 	urgentTicks int  // for how long notices are still urgent
-	released    bool // all that wait leave in this turn
+	diskTicks   int  // for how long the disk's has waited
+	peersAreDue bool // in this turn
 
 	term, vote uint64 // of the last hard state that went to the disk
 }
 
 // maxNoticeDelay is how long an urgent notice waits.
 const maxNoticeDelay = time.Millisecond
+
+// diskNoticeTicks is how long any other notice to the disk waits.
+const diskNoticeTicks = 4
 
 func newCommitNotices() commitNotices { return commitNotices{peers: map[uint64]*raftpb.Message{}} }
 
@@ -59,7 +63,7 @@ func (n *commitNotices) toDisk(m *raftpb.Message, now time.Time, out *Output) {
 	onlyCommitIsNew := len(m.GetEntries()) == 0 && m.GetTerm() == n.term && m.GetVote() == n.vote
 	answersWait := len(m.GetResponses()) > 0
 	if onlyCommitIsNew && !answersWait {
-		n.disk = m // its hard state is newer than that of a notice that waits
+		n.disk, n.diskTicks = m, 0 // its hard state is newer than that of a notice that waits
 		n.wait(now)
 		return
 	}
@@ -78,9 +82,11 @@ func (n *commitNotices) wait(now time.Time) {
 	}
 }
 
-// tick lets one tick pass. release says that the notices must not wait for a later one.
-func (n *commitNotices) tick(release bool) {
-	n.urgentTicks, n.released = max(0, n.urgentTicks-1), n.released || release
+// tick lets one tick pass. peersAreDue says that their notices must not wait for a later one.
+func (n *commitNotices) tick(peersAreDue bool) {
+	n.urgentTicks = max(0, n.urgentTicks-1)
+	n.diskTicks++
+	n.peersAreDue = n.peersAreDue || peersAreDue
 }
 
 // due is how long urgent notices may still wait; false if none waits.
@@ -93,20 +99,22 @@ func (n *commitNotices) due(now time.Time) (time.Duration, bool) {
 
 // flush puts the notices into out when they have waited long enough.
 func (n *commitNotices) flush(now time.Time, out *Output) {
-	if len(n.peers) == 0 && n.disk == nil {
-		n.since = time.Time{} // appends have replaced them, and the next notice gets the whole delay
+	left, urgent := n.due(now)
+	allAreDue := urgent && left == 0
+	if len(n.peers) > 0 && (allAreDue || n.peersAreDue) {
+		for _, peer := range slices.Sorted(maps.Keys(n.peers)) {
+			out.Messages = append(out.Messages, n.peers[peer])
+		}
+		clear(n.peers)
 	}
-	if left, urgent := n.due(now); !n.released && (!urgent || left > 0) {
-		return
-	}
-	for _, peer := range slices.Sorted(maps.Keys(n.peers)) {
-		out.Messages = append(out.Messages, n.peers[peer])
-	}
-	clear(n.peers)
-	if n.disk != nil {
+	n.peersAreDue = false
+	if n.disk != nil && (allAreDue || n.diskTicks >= diskNoticeTicks) {
 		out.Appends = append(out.Appends, n.disk)
+		n.disk = nil
 	}
-	n.disk, n.since, n.released = nil, time.Time{}, false
+	if len(n.peers) == 0 && n.disk == nil {
+		n.since = time.Time{} // also if appends have replaced them, so the next notice gets the whole delay
+	}
 }
 
 // hurryNotices makes notices urgent for an election timeout. That bridges the gap between two calls of a watch.

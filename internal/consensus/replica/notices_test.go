@@ -161,7 +161,7 @@ func TestHeartbeatReplacesANoticeThatNobodyWaitsFor(t *testing.T) {
 		t.Errorf("the follower gets %v, want only a heartbeat", follower.inbox)
 	}
 	l.settle()
-	l.pass(testTick)
+	l.pass(diskNoticeTicks * testTick)
 	for _, n := range l.nodes {
 		if hard, _, _ := n.log.InitialState(); n.owner("a") != "holder" || hard.GetCommit() != leader.r.commit {
 			t.Errorf("node %d knows the holder %q, and has stored %v", n.id, n.owner("a"), hard)

@@ -79,7 +79,36 @@ func TestInstanceThatCannotReachTheClusterNamesTheAddress(t *testing.T) {
 	withoutJoin(t, 1, func(t *testing.T, s *site) {
 		hidden := startHidden(s.Deployment, 1)[0]
 		time.Sleep(15 * time.Second)
-		s.says(s.health(hidden), "cannot reach it at i0001.invalid:7101")
+		s.says(s.health(hidden), `on host "i0001", but this instance cannot reach it at i0001.invalid:7101`)
 		s.says(s.health(hidden), "set AdvertisePeer")
 	})
+}
+
+// The outsider is a laptop with the service's database, or a real instance behind a partition.
+func TestOutsiderTakesOverOnlyIfNobodyElseDoes(t *testing.T) {
+	mostlyIdle(t)
+	for name, c := range map[string]struct {
+		end  func(*site, ...*testcluster.Instance)
+		wait time.Duration
+	}{
+		"a graceful stop": {(*site).Stop, 2 * arbiterGrace},
+		"a crash":         {(*site).Kill, 3*arbiterGrace + usualTTL},
+	} {
+		withoutJoin(t, 1, func(t *testing.T, s *site) {
+			old, outsider := s.Instances()[0], startHidden(s.Deployment, 1)[0]
+			time.Sleep(20 * time.Second)
+			c.end(s, old)
+			time.Sleep(arbiterGrace)
+			s.says(s.health(outsider), "lets other instances go first")
+			fresh := s.Start("")
+			s.Cut(fresh, outsider)
+			if s.grantsWithin(healTime, fresh.Client()); s.record().Began.Instance != fresh.Name() {
+				t.Fatalf("after %s: %+v", name, s.record().Began)
+			}
+			c.end(s, fresh)
+			if took := s.grantsWithin(c.wait+5*time.Second, outsider.Client()); took < c.wait-5*time.Second {
+				t.Errorf("after %s, it served after only %v", name, took)
+			}
+		})
+	}
 }

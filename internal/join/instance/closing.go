@@ -79,7 +79,11 @@ func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 		return false
 	}
 	// A voter that was just removed must hear of that, or it would wait for its own timeout.
-	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), func(c contacts.Contact) bool { return c.Node != 0 || !c.Closing }) {
+	isWorthWaitingFor := func(c contacts.Contact) bool {
+		maySucceed := !c.Closing && !in.dialbacks.Of(&c.Report).IsUndialable()
+		return c.Node != 0 || maySucceed
+	}
+	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), isWorthWaitingFor) {
 		return false
 	}
 	left, err := k.seat.survey(ctx)

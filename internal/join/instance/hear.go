@@ -63,6 +63,7 @@ func (in *Instance) hearView(leader *census.Report, v *protocol.View) {
 	}
 	k.Cluster, k.Pause, v.LeaderCloses = leader.Cluster, v.Pause, leader.Closing
 	k.Confirmed, k.arbiter.unreached = max(k.Confirmed, v.Arbiter.Generation), nil
+	k.hearDialback(v)
 	in.takeView(v)
 }
 

@@ -45,6 +45,7 @@ type Instance struct {
 	links     *links.Pool
 	book      contacts.Book
 	listing   contacts.Listing
+	dialbacks contacts.Dialbacks
 	announcer announcer
 	tunnels   *tunnel.Tunnels
 

@@ -56,12 +56,15 @@ func (in *Instance) lead() {
 		in.pilot, idle = &pilot{term: seen.Term, stalled: map[string]time.Time{}}, true
 	}
 	p, state := in.pilot, in.observe(&k, seen)
+	free := in.freeInstances(state)
+	in.blockUndialable(free)
 	v := protocol.View{
 		Index: seen.Roster.Index, Term: seen.Term, Leader: k.Address, LeaderName: k.Name, LeaderClients: k.clientAddress,
 		Seats: state.Seats, Instances: state.Instances, Next: p.next(state), Pause: k.Pause, Protocol: census.OldestProtocol(state.Instances),
 		Missing: seen.Missing, Conflict: k.conflict, LeaderCloses: k.closing, Allowance: k.seat.loop.Allowance().Round(time.Second),
 		Arbiter: k.arbiterView(),
 	}
+	mayBegin := in.dialBack(free, v.Next)
 	// The order of the last reports was for the step. With it, the view would change all the time.
 	slices.SortFunc(v.Instances, func(a, b census.Report) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	if time.Since(p.lastAt) < recent {
@@ -72,7 +75,7 @@ func (in *Instance) lead() {
 			in.takeView(&v)
 		}
 	})
-	if idle && !seen.Changing {
+	if idle && mayBegin && !seen.Changing {
 		in.begin(k.seat, seen, v.Next)
 	}
 }

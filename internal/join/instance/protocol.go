@@ -161,6 +161,9 @@ func (in *Instance) answer(question *protocol.Message) *protocol.Message {
 		if askerIsMember := question.From != nil && question.From.Node != 0; !askerIsMember {
 			answer.View.Instances = nil
 		}
+		if question.From != nil {
+			in.tellDialback(answer.View, question.From)
+		}
 	}
 	return answer
 }

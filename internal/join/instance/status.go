@@ -173,7 +173,7 @@ func (s seatBackend) Health(ctx context.Context, req *client.HealthRequest) (*cl
 		return health, nil
 	}
 	health.Status, health.Conditions = client.HealthStatusNotServing, new(s.in.conditions())
-	health.Message = cmp.Or(why, "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique")+s.in.inboundAdvice(&k))
+	health.Message = cmp.Or(why, k.dialbackProblem(), "the voters are not ready for this instance: "+cmp.Or(k.view.Next.Why(), "check that its name is unique")+s.in.inboundAdvice(&k))
 	return health, s.in.unavailable("Health", health.Message)
 }
 

@@ -180,6 +180,7 @@ func (in *Instance) finishTakeover(from *remains, r *mandate.Record, pause fsm.L
 	options := logstate.Options{Now: time.Now(), Pause: &pause.Others, Reserved: pause.ByName, Floor: r.Generation, Records: in.workBeyond(r, &log)}
 	in.update(func(k *knowledge) {
 		k.arbiter.manual, k.arbiter.recovered, k.arbiter.unreached = mandate.Takeover{}, 0, nil
+		k.undialable = false
 	})
 	if err := in.beginGeneration(r.Cluster, r.Generation, options); err != nil {
 		return fmt.Errorf("take over: %w", err)

@@ -30,6 +30,10 @@ type View struct {
 	Allowance time.Duration `json:"allowance_ns,omitempty"`
 	// Arbiter is zero if the leader has none.
 	Arbiter Arbiter `json:"arbiter,omitzero"`
+
+	// These are about the instance that gets the view: the leader has dialled it, or keeps failing to. Both are false until it knows.
+	Dialled    bool `json:"dialled,omitempty"`
+	Undialable bool `json:"undialable,omitempty"`
 }
 
 // Arbiter is a summary of a mandate.Record.

@@ -34,6 +34,8 @@ type core interface {
 	Err() error
 	// Leave waits for a successor, where the mode has one. The core serves until Close.
 	Leave()
+	// AwaitDrains serves the other closing instances, if this is their last voter. See instance.Instance.
+	AwaitDrains(patient bool)
 	Close() error
 }
 

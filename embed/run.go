@@ -23,7 +23,8 @@ import (
 // it is. Until then, Lead and jobs wait, and other calls fail after a while, and say why.
 //
 // fn's context ends with ctx, or when the member fails. When ctx ends, the instance also hands its vote
-// to another, as in [Member.Leave]. Its locks keep working while fn finishes its work.
+// to another, as in [Member.Leave]. Its locks keep working while fn finishes its work. If all instances
+// stop together, Run returns in the last voter only when fn has returned in all of them.
 //
 // Run returns the errors of fn, of the member and of Close. If ctx was canceled, and fn returns
 // just that error, the shutdown was an ordinary one, and Run returns nil.
@@ -52,7 +53,7 @@ func Run(ctx context.Context, cfg Config, fn func(ctx context.Context, member *M
 	})
 	defer func() { // also after a panic
 		stop(nil)
-		err = errors.Join(err, m.Err(), m.Close())
+		err = errors.Join(err, m.Err(), m.shutDown(true))
 		watcher.Wait()
 	}()
 

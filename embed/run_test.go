@@ -81,3 +81,34 @@ func TestVariablesFillOnlyEmptyFields(t *testing.T) {
 		t.Errorf("with a leftover variable, Run returns %v", err)
 	}
 }
+
+func TestRunKeepsLocksWorkingWhileAnotherInstanceDrains(t *testing.T) {
+	useCache(t)
+	cfg := onlyArbiter(newDatabase(t))
+	cfg.LeaveTimeout = 2 * time.Second
+	ctx, terminate := context.WithCancel(t.Context())
+	defer terminate()
+	members, ended := make(chan *Member, 2), make(chan error, 2)
+	for range 2 {
+		go func() {
+			ended <- Run(ctx, cfg, func(ctx context.Context, m *Member) error {
+				<-m.Ready()
+				members <- m
+				<-ctx.Done()
+				if m.Leave(); m.IsMember() {
+					return nil
+				}
+				return client.Do(t.Context(), m.Client(), "drain", func(context.Context, int64) error {
+					<-time.After(2 * cfg.LeaveTimeout) // the work, which outlasts the last voter's own shutdown
+					return client.Do(t.Context(), m.Client(), "late", func(context.Context, int64) error { return nil })
+				})
+			})
+		}()
+	}
+	first, second := <-members, <-members
+	testwait.Until(t, time.Minute, 10*time.Millisecond, "two voters", func() bool { return first.IsMember() && second.IsMember() })
+	terminate()
+	if err := errors.Join(<-ended, <-ended); err != nil {
+		t.Error(err)
+	}
+}

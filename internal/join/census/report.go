@@ -35,6 +35,8 @@ type Report struct {
 	Resigns   bool `json:"resigns,omitempty"`
 	// HeardOf is the cluster that others have named, while it has none itself.
 	HeardOf uint64 `json:"heard_of,string,omitempty"`
+	// Drains: it closes, but its host may still need locks.
+	Drains bool `json:"drains,omitempty"`
 	// Blocked: it cannot take a seat now.
 	Blocked bool `json:"blocked,omitempty"`
 

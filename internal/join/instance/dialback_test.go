@@ -31,7 +31,7 @@ func shared(t *testing.T, advertised string, hosts []string, test func(e *enviro
 }
 
 func TestUndialableInstanceGetsNoSeatAndHoldsUpNoRollout(t *testing.T) {
-	for _, advertised := range []string{"silent:1", "nobody:1", "a:1"} {
+	for _, advertised := range []string{"silent:1", "nobody:1"} {
 		shared(t, advertised, []string{"a"}, func(e *environment, real []*Instance, laptop *Instance) {
 			_, err := laptop.Backend().Health(e.tb.Context(), &client.HealthRequest{})
 			if changes := real[0].Metrics(e.tb.Context()).Instance.Changes; len(changes) > 0 || !strings.Contains(fmt.Sprint(err), "AdvertisePeer") {

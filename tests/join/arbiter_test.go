@@ -620,11 +620,11 @@ func TestFiveHundredJobsOutliveAllInstances(t *testing.T) {
 		s.Kill(s.Instances()...)
 		next := s.Start("")
 		s.servesWithin(healTime)
+		work(next.Client(), 20*time.Second)
 		data, _ = s.workRow() // the new leader has written it
 		row, err := workcopy.OpenRow(data, nil)
 		check(t, err)
 		records, err := row.Work.Beyond(0, 0)
-		work(next.Client(), 20*time.Second)
 		if check(t, err); runs.Load() != 500 || len(records) != 500 {
 			t.Errorf("%d runs, %d records", runs.Load(), len(records))
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/schedule"
 )
 
@@ -129,12 +130,11 @@ func TestTakeoverCountsTheTimeSinceTheRowWasWritten(t *testing.T) {
 		s.runsOnce("once", remember)
 		time.Sleep(remember / 2)
 		s.replaceAllByForce()
-		if s.runsOnce("once", remember) {
-			t.Error("the work has run again too early")
-		}
-		time.Sleep(remember / 2)
-		if !s.runsOnce("once", remember) {
-			t.Error("the record of the work has begun its TTL again")
+		s.awaitRenewals()
+		data, _ := s.workRow() // the new leader has written it
+		row, err := workcopy.OpenRow(data, nil)
+		if check(t, err); len(row.Work.Records) != 1 || (row.Work.Records[0].Left-remember/2).Abs() > 15*time.Second {
+			t.Errorf("after half of its TTL, the copy is %+v", row.Work)
 		}
 	})
 }

@@ -47,8 +47,9 @@ func simulateUnattended(t *testing.T, dice *rand.Rand) {
 		VoterGrace: time.Second + u.span(), UnlistAfter: 2 * u.span(), ListAfter: u.span(), WithoutJoin: dice.IntN(2) == 0,
 	})
 	u.fill()
-	u.contend(ctx, u.Dial())
-	for range 3 {
+	remote := u.Dial()
+	u.contend(ctx, remote)
+	for round := range 3 {
 		for range 6 {
 			u.strike()
 			time.Sleep(time.Duration(1+dice.IntN(6)) * u.span())
@@ -57,6 +58,7 @@ func simulateUnattended(t *testing.T, dice *rand.Rand) {
 		mendAll(u.Deployment)
 		u.fill()
 		u.expectProgress()
+		u.finishWork(remote, round)
 		u.loseRecord()
 		[]func(){u.failOver, u.receiveCopy}[dice.IntN(2)]()
 		u.expectProgress()
@@ -176,6 +178,16 @@ func (u *unattended) expectProgress() {
 	u.Settle()
 	u.end(u.Stop, spares...)
 	u.Settle()
+}
+
+// finishWork adds to the copy of finished work. That of earlier rounds must have outlived all faults since.
+func (u *unattended) finishWork(c client.Client, round int) {
+	for n := range round + 1 {
+		ran, err := client.Once(u.ctx, c, fmt.Sprint("once/", n), 24*time.Hour, func(context.Context, int64) error { return nil }, client.WithTTL(shortTTL))
+		if err != nil || ran != (n == round) {
+			u.t.Fatalf("in round %d, the work of round %d has run: %v, %v", round, n, ran, err)
+		}
+	}
 }
 
 // loseRecord is safe while the cluster can repair the record, also if a newcomer cannot see the cluster.

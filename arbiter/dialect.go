@@ -76,6 +76,15 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 	return s, nil
 }
 
+// queryRow runs a statement that ends with the placeholder for a row's name. MySQL gets the name in hexadecimal
+// instead. Its driver would prepare the statement for each call, and the server would describe the columns twice.
+func (s *statements) queryRow(ctx context.Context, conn *sql.Conn, statement, name string) *sql.Row {
+	if s.dialect == fence.MySQL {
+		return conn.QueryRowContext(ctx, fmt.Sprintf("%sx'%x'", strings.TrimSuffix(statement, "?"), name))
+	}
+	return conn.QueryRowContext(ctx, statement, name)
+}
+
 // detectDialect asks the server, because a driver may be wrapped, or registered under any name.
 func detectDialect(ctx context.Context, conn *sql.Conn) (fence.Dialect, error) {
 	var version string

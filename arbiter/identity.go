@@ -62,14 +62,14 @@ type row struct {
 }
 
 // readRow returns errReadOnly if the server is a replica.
-func readRow(ctx context.Context, conn *sql.Conn, statement, name string) (row, error) {
+func (s *statements) readRow(ctx context.Context, conn *sql.Conn, statement, name string) (row, error) {
 	var (
 		r        row
 		readOnly bool
 		identity sql.NullString
 		micros   sql.NullInt64
 	)
-	err := conn.QueryRowContext(ctx, statement, name).Scan(&readOnly, &identity, &micros, &r.version, &r.record)
+	err := s.queryRow(ctx, conn, statement, name).Scan(&readOnly, &identity, &micros, &r.version, &r.record)
 	if err != nil {
 		return row{}, err
 	}
@@ -90,16 +90,16 @@ func readRow(ctx context.Context, conn *sql.Conn, statement, name string) (row, 
 // Servers refuse with all kinds of errors, so it tells a refusal from a failure by a plain read.
 func (s *sqlStore) readWithPrimary(ctx context.Context, conn *sql.Conn, stmts *statements) (row, error) {
 	if stmts.dialect == fence.SQLite {
-		r, err := readRow(ctx, conn, stmts.load, s.name)
+		r, err := stmts.readRow(ctx, conn, stmts.load, s.name)
 		r.from = Primary{ID: "sqlite", Time: time.Now()}
 		return r, err
 	}
-	r, failure := readRow(ctx, conn, stmts.loadWithPrimary[s.accepted.Load()], s.name)
+	r, failure := stmts.readRow(ctx, conn, stmts.loadWithPrimary[s.accepted.Load()], s.name)
 	if failure == nil {
 		return r, nil
 	}
 	s.accepted.Store(0) // the next server may accept more
-	plain, err := readRow(ctx, conn, stmts.load, s.name)
+	plain, err := stmts.readRow(ctx, conn, stmts.load, s.name)
 	if errors.Is(err, sql.ErrConnDone) || errors.Is(err, driver.ErrBadConn) {
 		return row{}, failure // it says why the connection has ended
 	}
@@ -107,7 +107,7 @@ func (s *sqlStore) readWithPrimary(ctx context.Context, conn *sql.Conn, stmts *s
 		return row{}, err
 	}
 	for i, statement := range stmts.loadWithPrimary {
-		if r, err := readRow(ctx, conn, statement, s.name); err == nil {
+		if r, err := stmts.readRow(ctx, conn, statement, s.name); err == nil {
 			s.accepted.Store(int32(i))
 			return r, nil
 		}

@@ -117,7 +117,7 @@ func hasInvisibleCharacters(name string) bool {
 
 func (s *sqlStore) Load(ctx context.Context) ([]byte, string, error) {
 	r, err := s.load(ctx, func(ctx context.Context, conn *sql.Conn, stmts *statements) (row, error) {
-		return readRow(ctx, conn, stmts.load, s.name)
+		return stmts.readRow(ctx, conn, stmts.load, s.name)
 	})
 	return r.record, r.version.String, err
 }

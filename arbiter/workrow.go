@@ -25,7 +25,7 @@ func (s *sqlStore) workName() string {
 func (s *sqlStore) LoadWork(ctx context.Context) ([]byte, error) {
 	var r row
 	err := s.do(ctx, "read the finished work of", func(ctx context.Context, conn *sql.Conn, stmts *statements) (err error) {
-		r, err = readRow(ctx, conn, stmts.load, s.workName())
+		r, err = stmts.readRow(ctx, conn, stmts.load, s.workName())
 		return err
 	})
 	if err != nil {
@@ -38,7 +38,7 @@ func (s *sqlStore) LoadWork(ctx context.Context) ([]byte, error) {
 func (s *sqlStore) WorkVersion(ctx context.Context) (string, error) {
 	var version string
 	err := s.do(ctx, "check the finished work of", func(ctx context.Context, conn *sql.Conn, stmts *statements) error {
-		err := conn.QueryRowContext(ctx, stmts.version, s.workName()).Scan(&version)
+		err := stmts.queryRow(ctx, conn, stmts.version, s.workName()).Scan(&version)
 		if errors.Is(err, sql.ErrNoRows) {
 			return nil
 		}

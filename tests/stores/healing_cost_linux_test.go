@@ -57,7 +57,7 @@ func measureCost(f *fleet, logged func() int64) {
 		}
 		<-time.After(10 * time.Second) // for the arbiter to get the jobs
 		if f.driver == "pgx" {
-			execAll(f.t, connect(f.t, f.driver, f.source()), "VACUUM ANALYZE") // or autovacuum would clean up after the previous load
+			execAll(f.t, connect(f.t, f.driver, f.source()), "VACUUM ANALYZE raftlock_arbiter") // or autovacuum would clean up after the previous load
 		}
 		before, position, sentBefore, begun := f.stored(), logged(), sent.Load(), time.Now()
 		<-time.After(*costFor)

@@ -1,6 +1,6 @@
 // Package mandate has the rules by which a cluster uses its arbiter. They do no I/O, and read no clock.
 // Machine makes the decisions of one instance, and package instance carries them out. A leader obeys its mandate in
-// consensus/replica/mandate.go. mandate.pml checks the rules with Spin.
+// consensus/replica/mandate.go. model/mandate.pml checks the rules with Spin.
 //
 // An arbiter is one record that instances change by compare-and-swap. It decides what an operator
 // would decide with init and recover. Each bootstrap or recovery begins a generation of the cluster.

@@ -13,6 +13,7 @@
  *   OFF      Some instances lack the setting. The cluster starts without a record.
  *   LOSS     The record is deleted or rolled back, once, and a newcomer may bootstrap.
  *   FAILOVER The database fails over, once, to a replica that lacks any number of the last writes.
+ *   AGE      A takeover counts the record's age against its pause. Writes may be slow, and a clock may jump ahead.
  *   STALE    Members lack committed entries, so the best reachable log may be stale.
  *   TOKENS   Tokens are numbers. Without it, only the order of generations is checked.
  *   MANUAL   An operator recovers the cluster.
@@ -26,6 +27,7 @@
  *     ever pending, and every member knows its roster and its generation.
  *   - Names. Each lock has its own bound by the same rule, so the model has one lock.
  *   - Waiters, reads, releases, the copy of the jobs' records, and the record's authentication.
+ *   - A failover between a read and its write, and a store that names no primary.
  *   - More than one late write at a time, and a version that comes back after a rollback.
  *   - Sequence numbers. Instead, no member can tell a rollback within its generation from a renewal.
  *   - A slow clock that measures a lease, or a fast one that measures a pause.
@@ -73,12 +75,18 @@ mtype = {
 	REPAIR_IN_TIME,   /* Assumption: see mayTakeOver. */
 	NO_OLD_QUORUM,    /* Assumption: when the record is lost, no generation that it has replaced has a quorum. */
 
-	RESTART_WAIT,     /* After a failover, the wait for the grace period begins again. */
-	DISTRUST_PAIR,    /* An instance that has lost sight of the record does not use Pair until it hears a leader, */
-	DISTRUST_CLOSED,  /* nor Closed until it sees a write. Assumption: no process that starts later finds an outdated Closed. */
-	PAIR_IN_LOG,      /* One of a pair goes on alone only if the mark fits the voters in its own log. */
-	ALL_HEARD,        /* Without a mandate, it renews only if no instance has left for a later generation. */
+	RESTART_WAIT,     /* After a failover, the age counts from the first read on the new primary. */
+	NOTE_IS_NO_WRITE, /* The note of that read does not make the record intact. */
+	DISTRUST_PAIR,    /* Pair holds only in a record that was written on the primary which answers, */
+	DISTRUST_CLOSED,  /* and so does Closed. */
+	RUNNING_MANDATE,  /* Only a member with a running mandate renews any other record, */
+	RENEW_DROPS_PAIR, /* and it drops Pair. */
 	KEPT_LIMITS,      /* Assumption: the lost writes have not raised Longest, or set Off. */
+
+	MANDATE_FROM_READ, /* A mandate counts from before the read whose time is stamped. */
+	PAUSE_AFTER_GRACE, /* Only the age beyond the grace period shortens the pause. */
+	SMALLER_AGE,      /* The age is the smaller one by the primary's clock and by those of the instances. */
+	ONE_WRONG_CLOCK,  /* Assumption: not both are too high. */
 
 	VOUCH,            /* Assumption: the voters that an operator declares gone are gone. */
 	RECOVER_OWN       /* A manual recovery replaces only the generation that it recovers. */
@@ -118,7 +126,11 @@ hidden byte position;
 #else
 #define SLOW 0
 #endif
+#if AGE
+#define GRACE (2 + SLOW)
+#else
 #define GRACE (1 + SLOW)
+#endif
 #define LONG_GRACE (3 + SLOW)
 #define MARGIN 1
 #define LAST_TOKEN 4
@@ -170,7 +182,9 @@ byte remembers;     /* those that have yet to write what they remember, without 
 Record replica;
 byte replicaAge;    /* for how long it had been unchanged when the replica fell behind */
 bool failedOver, unwritten; /* the latter until the next write */
-byte blind;         /* the set of instances that have lost sight of the record since they last heard a leader */
+
+/* Clocks that have jumped ahead. */
+bool primaryAhead, wallAhead;
 
 hidden byte k, old, keptLease, keptPause, keptToken;
 
@@ -180,10 +194,21 @@ hidden byte k, old, keptLease, keptPause, keptToken;
 #define quorum(g) (2 * count(voters[g] & members[g]) > count(voters[g]))
 #define mayLead (G && has(voters[G], me) && quorum(G) && (mandate[me] || has(bare, me) || !with(MANDATE)))
 #define leads (leader[G] == BIT(me) && mayLead)
-#define mayBeReplaced (has(blind, me) && !mandate[me] && G != gens && with(ALL_HEARD))
+#define mayBeReplaced (unwritten && !mandate[me] && with(RUNNING_MANDATE))
 #define ours (G && G == rec.gen && !has(bare, me) && !mayBeReplaced)
-#define trustsPair (!has(blind, me) || !with(DISTRUST_PAIR))
+#define trustsPair (!unwritten || !with(DISTRUST_PAIR))
 #define trustsClosed (!unwritten || !with(DISTRUST_CLOSED))
+
+/* A greater age changes nothing. */
+#if AGE
+#define OLDEST (rec.longestGrace + rec.longestTTL)
+#define seenAge (primaryAhead && (wallAhead || !with(SMALLER_AGE)) -> OLDEST : age)
+#define after(length, elapsed) ((length) > (elapsed) -> (length) - (elapsed) : 0)
+#else
+#define OLDEST rec.longestGrace
+#define seenAge age
+#define after(length, elapsed) (length)
+#endif
 
 /* The assumption under which a loss is safe: nobody bootstraps or takes over until the record is
  * repaired, unless no mandate or lease runs and no member lacks the setting. The record is repaired when
@@ -233,6 +258,7 @@ inline swap() {
 
 inline renew() {
 	when(with(REOPEN), next.closed = false; next.closedPause = 0);
+	when(unwritten && with(RENEW_DROPS_PAIR), next.pair = 0);
 	when(!has(behind, me), next.tokens = max(next.tokens, token[G]));
 	swap();
 	if
@@ -245,14 +271,6 @@ inline renew() {
 
 #define needed max(lease[G], pause[G])
 #define isPair (count(voters[G]) == 2 && !(members[G] & ~voters[G]) && !(voters[G] & behind && with(PAIR_COMPLETE)))
-
-/* Without a failover, the marks are never outdated. So the other scenarios check that without this rule.
- * A log that is behind is taken to end with other voters. */
-#if FAILOVER
-#define fitsLog (has(voters[G], me) && !has(behind, me) && count(voters[G]) <= 2 && (count(rec.pair) == 1 || !(voters[G] & ~rec.pair)) || !with(PAIR_IN_LOG))
-#else
-#define fitsLog true
-#endif
 
 /* A leader derives the marks from its confirmed state in each write. */
 inline lead() {
@@ -306,8 +324,15 @@ end:	do
 	:: d_step { ours && leads -> copy(next, rec); next.pair = 0; lead(); when(answered, permit[G] = true) }
 
 	/* Anybody takes over a record that has been unchanged. The pause makes up for a stale log. */
-	:: d_step { rec.gen && age >= (with(LONGEST_GRACE) -> rec.longestGrace : rec.grace) && mayTakeOver ->
-		keptPause = (G && !with(PAUSE) -> 0 : rec.longestTTL); begin(!with(PAUSE) && !has(behind, me)) }
+	:: d_step { rec.gen && seenAge >= (with(LONGEST_GRACE) -> rec.longestGrace : rec.grace) && mayTakeOver ->
+		keptPause = after(rec.longestTTL, seenAge - (with(PAUSE_AFTER_GRACE) -> rec.longestGrace : 0));
+		when(G && !with(PAUSE), keptPause = 0);
+		begin(!with(PAUSE) && !has(behind, me)) }
+
+#if AGE
+	/* A renewal lands two ticks after its read, whose time it has. */
+	:: d_step { ours && age >= 2 -> copy(next, rec); renew(); age = 2; when(with(MANDATE_FROM_READ), mandate[me] = after(mandate[me], 2)) }
+#endif
 
 #if TTLS || LOSS
 	/* The leader raises or lowers Current. Longest rises with it. */
@@ -337,7 +362,7 @@ end:	do
 		copy(next, rec); next.pair = BIT(me); lead(); when(answered && voters[G] == BIT(me), permit[G] = true) }
 
 	/* One of the pair stops its node, and goes on alone with its log. */
-	:: d_step { G && G == rec.gen && !has(bare, me) && has(rec.pair, me) && trustsPair && fitsLog && mayTakeOver ->
+	:: d_step { G && G == rec.gen && !has(bare, me) && has(rec.pair, me) && trustsPair && mayTakeOver ->
 		when(leader[G] == BIT(me), setLeader(G, 0));
 		when(!answered && !with(GIVE_UP_CLAIM) && !needed, claim = BIT(me));
 		keptPause = (with(PAIR_PAUSE) -> pause[G] : 0); begin(!has(behind, me)) }
@@ -354,7 +379,7 @@ end:	do
 		next.closedPause = (with(CLOSED_PAUSE) -> needed : lease[G]);
 		when(!with(KEEP_LONGEST), next.longestTTL = max(next.ttl, next.closedPause));
 		swap() }
-	:: d_step { rec.closed && trustsClosed && mayTakeOver -> keptPause = rec.closedPause; begin(false) }
+	:: d_step { rec.closed && trustsClosed && mayTakeOver -> keptPause = after(rec.closedPause, seenAge); begin(false) }
 #endif
 
 #if OFF
@@ -436,9 +461,6 @@ end:	do
 #endif
 	:: d_step { has(behind, me) && leader[G] -> behind = behind & ~BIT(me) }
 #endif
-#if FAILOVER
-	:: d_step { has(blind, me) && G && leader[G] && mandate[leader[G] / 2] && quorum(G) -> blind = blind & ~BIT(me) }
-#endif
 #if TOKENS
 	/* A new term may raise the tokens to the leader's clock, as far as the mandate allows. */
 	:: d_step { leads -> token[G] = max(token[G], mandateTokens[me]) }
@@ -456,7 +478,7 @@ end:	do
 #define tick(x) x = (x > 0 -> x - 1 : 0)
 
 inline pass() {
-	age = (age < rec.longestGrace -> age + 1 : age);
+	age = (age < OLDEST -> age + 1 : age);
 	for (k : 0 .. N - 1) { tick(mandate[k]); when(!mandate[k], dropMandate(k)) }
 	for (k : 0 .. GENS) {
 		tick(lease[k]); tick(pause[k]);
@@ -504,8 +526,13 @@ end:	do
 	:: d_step { !failedOver && !replica.gen && rec.gen -> copy(replica, rec); replicaAge = age }
 	:: d_step { replica.gen && (replica.longestTTL >= rec.longestTTL && replica.off >= rec.off || !with(KEPT_LIMITS)) ->
 		copy(rec, replica); copy(replica, none); copy(late, none);
-		age = (with(RESTART_WAIT) -> 0 : replicaAge); replicaAge = 0; failedOver = true; unwritten = true; blind = BIT(N) - 1;
+		age = (with(RESTART_WAIT) -> 0 : replicaAge); replicaAge = 0; failedOver = true; unwritten = true;
 		for (k : 0 .. GENS) { steady[k] = 0 }; skip }
+	:: d_step { unwritten && !with(NOTE_IS_NO_WRITE) -> unwritten = false }
+#endif
+#if AGE
+	:: d_step { !wallAhead || !with(ONE_WRONG_CLOCK) -> primaryAhead = true }
+	:: d_step { !primaryAhead || !with(ONE_WRONG_CLOCK) -> wallAhead = true }
 #endif
 #if LOSS
 	/* The record is deleted, or falls back to the first generation, to a Pair mark or to a Closed mark. */

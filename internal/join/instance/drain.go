@@ -12,7 +12,7 @@ import (
 // AwaitDrains says that the host needs no more locks. If this is the last voter, it then serves until the hosts of
 // the other closing instances have said so, too. Unless it is patient, that ends with LeaveTimeout. Call Leave first.
 func (in *Instance) AwaitDrains(patient bool) {
-	in.update(func(k *knowledge) { k.drained = true })
+	in.update(func(k *knowledge) { k.drains = false })
 	k := in.currentState()
 	if in.hasLeader(&k) && k.view.LeaderName != k.Name && k.view.LeaderCloses {
 		ctx, cancel := context.WithTimeout(in.life.Ctx, in.stretch(in.interval))

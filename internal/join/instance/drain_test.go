@@ -80,3 +80,29 @@ func TestLastVoterThatIsNotPatientWaitsOnlyForLeaveTimeout(t *testing.T) {
 		}
 	})
 }
+
+// That is how a developer's machine shares a database.
+func TestInstanceThatLeavesAtItsStartNeitherVotesNorTakesOverNorIsAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		e := s.environment()
+		e.withoutJoin = true
+		only := e.start("a")[0]
+		s.token(only, 20*time.Second)
+		laptop := e.start("laptop")[0]
+		laptop.Leave()
+		s.token(laptop, 10*time.Second)
+		time.Sleep(10 * time.Second)
+		begun := time.Now()
+		only.Leave()
+		only.AwaitDrains(true)
+		if e.kill(only); time.Since(begun) > time.Second {
+			t.Errorf("the only voter took %v to stop", time.Since(begun))
+		}
+		if time.Sleep(10 * time.Minute); laptop.Node() != nil {
+			t.Error("the laptop is a member")
+		}
+		e.start("b")
+		s.token(laptop, 15*time.Second)
+	})
+}

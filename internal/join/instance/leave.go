@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/census"
 )
@@ -20,7 +21,8 @@ func (in *Instance) Leave() {
 	in.leaving.Do(func() {
 		in.leftAt = time.Now()
 		in.update(func(k *knowledge) {
-			k.closing = true
+			// One that leaves at its start only wants no vote, and may run for long. Nobody should wait for it.
+			k.closing, k.drains = true, chans.IsClosed(in.ready)
 			if in.cfg.Ephemeral {
 				k.resignsAt = in.leftAt.Add(in.cfg.resignAfter)
 			}

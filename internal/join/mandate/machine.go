@@ -177,7 +177,7 @@ func (m *Machine) isInAHurry(s *Situation) bool {
 	}
 	if m.at.State == Leader {
 		pairIsUnmarked := s.Voters == 2 && !r.Off && !r.Pair.IsComplete() // the second voter is not ready before the mark
-		needsSuccessors := !s.HasJoin && slices.ContainsFunc(s.Instances, func(r census.Report) bool { return r.Closing })
+		needsSuccessors := !s.HasJoin && slices.ContainsFunc(s.Instances, func(r census.Report) bool { return r.Closing && r.Voter })
 		return pairIsUnmarked || needsSuccessors // those come when they have seen a renewal
 	}
 	awaitsRenewal := s.Confirmed != r.Generation && m.watch.Unchanged < 2*s.renewalInterval()

@@ -214,7 +214,8 @@ func (m *Machine) wait(s *Situation, a *Answer, c *Contender, obstacle error) St
 		return step
 	}
 	m.countdownEnds = s.Now.Add(countdown.Left)
-	step.CountsDown = !m.watch.SawWrite || m.watch.Unchanged >= 2*c.Interval
+	nobodyRenews := !m.watch.SawWrite || m.watch.Unchanged >= 2*c.Interval
+	step.CountsDown = nobodyRenews && (!s.IsClosing || s.Seat != 0)
 	if c.KeepsTime && m.watch.Unchanged >= missedRenewals*c.Interval {
 		if _, hasAge := a.Record.age(a.From); !hasAge {
 			step.Action, step.Record = Note, new(*a.Record)

@@ -58,6 +58,7 @@ func TestHealing(t *testing.T) {
 	if *ownHosts {
 		rows = append(rows, oneCallRows...)
 		rows = append(rows, restartRows...)
+		rows = slices.Concat(comebackRows, outsiderRows, rows) // the longest first
 	} else {
 		rows = append(rows,
 			healingRow{"the database of a shared pool hangs", false, func(f *fleet) { loseDatabase(f, stalled, "exhaust forever") }},

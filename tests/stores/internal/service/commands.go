@@ -26,6 +26,11 @@ func (s *service) do(ctx context.Context, command, argument string) error {
 		s.contend(ctx, argument, 2*s.ttl, -1)
 	case "share":
 		s.contend(ctx, argument, s.ttl, 2)
+	case "do":
+		return client.Do(ctx, s.locks, argument, func(_ context.Context, token int64) error {
+			s.note(time.Now(), "ran", argument, token)
+			return nil
+		})
 	case "exit":
 		os.Exit(0)
 	case "status":

@@ -74,7 +74,8 @@ func Open(cfg Config) (*Member, error) {
 }
 
 // Start is like [Open], but waits until the instance can serve calls. ctx limits only this wait.
-// Give it a deadline: a new cluster may wait for its arbiter, "raftlock init", or all fixed members. If
+// Give it a deadline: a new cluster may wait for its arbiter, "raftlock init", or all fixed members. With an
+// arbiter, allow at least 20 s. After a crash of all instances, starts may fail for 90 s. If
 // ctx is done first, the error says what is missing. If the member fails during the wait, Start
 // returns the cause, such as [raftlock.ErrDiskLost]. If Start fails, it leaves nothing open.
 //
@@ -190,6 +191,8 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 // while it finishes its work. [Run] does that. With Open or Start, write:
 //
 //	context.AfterFunc(ctx, member.Leave)
+//
+// An instance that calls Leave at its start never votes or takes over, which suits a developer's machine.
 func (m *Member) Leave() { m.core.Leave() }
 
 // Close shuts the instance down gracefully. It first does what [Member.Leave] does.

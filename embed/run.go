@@ -20,7 +20,8 @@ import (
 // or nothing tells you what an instance is waiting for.
 //
 // fn is called at once, so your probes can answer before the cluster is up. [Member.Ready] tells when
-// it is. Until then, Lead and jobs wait, and other calls fail after a while, and say why.
+// it is. Until then, calls wait while the instance counts down to a takeover. If the database or a running
+// cluster is out of reach, Lead and jobs keep waiting, and other calls fail after a while, and say why.
 //
 // fn's context ends with ctx, or when the member fails. When ctx ends, the instance also hands its vote
 // to another, as in [Member.Leave]. Its locks keep working while fn finishes its work. If all instances

@@ -132,8 +132,20 @@ func (c *candidate) await(ctx context.Context) (*Held, error) {
 	case errors.Is(c.failure, ctx.Err()):
 		return nil, c.failure
 	}
-	return nil, fmt.Errorf("%w; the last failure was: %w", ctx.Err(), c.failure)
+	return nil, &endedStandby{ctx.Err(), c.failure}
 }
+
+// endedStandby matches both errors, but unwraps only to the context's. The failure may be long past, and
+// has not ended Lead. So embed.Run sees an ordinary shutdown, where it would report two joined errors.
+type endedStandby struct{ ended, lastFailure error }
+
+func (e *endedStandby) Error() string {
+	return fmt.Sprintf("%v; the last failure was: %v", e.ended, e.lastFailure)
+}
+
+func (e *endedStandby) Unwrap() error        { return e.ended }
+func (e *endedStandby) Is(target error) bool { return errors.Is(e.lastFailure, target) }
+func (e *endedStandby) As(target any) bool   { return errors.As(e.lastFailure, target) }
 
 // watchHolder logs who holds the lock, if the wait lasts. There may be no cluster or no holder yet,
 // so it asks at growing intervals.

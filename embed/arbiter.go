@@ -130,7 +130,7 @@ func (a *assembly) openDisk() (disk instance.Disk, err error) {
 func (a *assembly) storedSecret() instance.StoredSecret {
 	switch cfg := a.cfg; {
 	case cfg.generatedSecret != "":
-		return &generatedSecret{keys: cfg.keys, certs: a.certs, hosts: cfg.currentHosts(), text: cfg.generatedSecret}
+		return &generatedSecret{keys: cfg.keys, certs: a.certs, hosts: cfg.currentHosts(), gate: cfg.secretGate, text: cfg.generatedSecret}
 	case cfg.keys != nil:
 		return givenSecret{cfg.keys}
 	}
@@ -149,12 +149,13 @@ func (g givenSecret) ToStore(stored string) string {
 	return ""
 }
 
-// generatedSecret begins as a random one, so the ports are closed to all before the database answers.
-// The instance that creates the record stores its own, and the others adopt that.
+// generatedSecret begins as a random one. The instance that creates the record stores its own, and
+// the others adopt that.
 type generatedSecret struct {
 	keys  *secret.Keyring
 	certs *certificates
 	hosts func() []string
+	gate  *secretGate
 
 	mu   sync.Mutex
 	text string
@@ -163,7 +164,8 @@ type generatedSecret struct {
 func (g *generatedSecret) Adopt(stored string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if stored == g.text {
+	defer g.gate.open()
+	if stored == "" || stored == g.text {
 		return
 	}
 	keys, err := secret.Parse(stored)

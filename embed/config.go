@@ -307,6 +307,7 @@ type Config struct {
 	env             environment     // of ConfigFromEnv
 	keys            *secret.Keyring // of Secret; nil without one
 	generatedSecret string          // "" unless the secret is the one that is stored with the arbiter's record
+	secretGate      *secretGate     // nil without a generatedSecret
 	late            *lateHost       // nil if AdvertisePeer is sure
 }
 

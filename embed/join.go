@@ -51,7 +51,7 @@ func openJoined(a *assembly) (core, error) {
 	}
 	in, err := instance.Open(instance.Config{
 		Node: node, Host: hostName(), Address: cfg.AdvertisePeer, Zone: cfg.Zone, Voters: cfg.Voters, Ephemeral: cfg.Ephemeral, Audit: cfg.Audit,
-		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: transport,
+		Grace: cfg.VoterGrace, LeaveTimeout: cfg.LeaveTimeout, InitPause: cfg.InitPause, Disk: disk, Transport: cfg.secretGate.transport(transport),
 		DialOptions: cfg.DialOptions, Stream: cfg.Stream, Shared: a.shared, Admits: cfg.admitsInstance, Relocate: cfg.relocator(),
 		Arbiter: cfg.Arbiter, ArbiterGrace: cfg.ArbiterGrace, Sign: cfg.signer(),
 		Secret: a.storedSecret(), Resolve: cfg.resolver(),
@@ -99,12 +99,17 @@ func listenJoining(cfg *Config, bind listenFunc) (err error) {
 			return fmt.Errorf("config: AdvertisePeer: is required: %w", err)
 		}
 	}
+	cfg.PeerListener = cfg.secretGate.listener(cfg.PeerListener)
 	// A port that has TLS for peers must not serve clients without it.
 	if cfg.ListenClient == "" && cfg.ClientListener == nil && (cfg.hasClientTLS() || !cfg.hasPeerTLS()) {
 		cfg.PeerListener, cfg.ClientListener = peerwire.Split(connlimit.Retry(cfg.PeerListener, cfg.Logger))
 		cfg.AdvertiseClient = cmp.Or(cfg.AdvertiseClient, cfg.AdvertisePeer)
 	}
-	return listenClient(cfg, bind)
+	if err := listenClient(cfg, bind); err != nil {
+		return err
+	}
+	cfg.ClientListener = cfg.secretGate.listener(cfg.ClientListener)
+	return nil
 }
 
 // listenByJoin listens at the port of Join. Instances on one machine each take a free entry.

@@ -37,6 +37,22 @@ func TestRunHandsOverWhileItsFunctionDrains(t *testing.T) {
 	}
 }
 
+// failsOnce has no leader for the first Acquire. The second one waits until its context ends.
+type failsOnce struct {
+	client.Client
+	hasFailed bool
+	then      func()
+}
+
+func (f *failsOnce) Acquire(ctx context.Context, _ *client.AcquireRequest) (*client.AcquireResult, error) {
+	if !f.hasFailed {
+		f.hasFailed = true
+		return nil, client.ErrLeaderUnavailable
+	}
+	f.then()
+	return nil, ctx.Err()
+}
+
 func TestRunReportsWhatHasEndedIt(t *testing.T) {
 	useCache(t)
 	cfg := onlyArbiter(newDatabase(t))
@@ -55,6 +71,9 @@ func TestRunReportsWhatHasEndedIt(t *testing.T) {
 			cancel()
 			return errors.Join(ctx.Err(), own)
 		}, own},
+		"a standby that has lacked a cluster": {func(ctx context.Context, cancel func(), m *Member) error {
+			return client.Lead(ctx, &failsOnce{Client: m.Client(), then: cancel}, "leader", func(context.Context, int64) error { return own })
+		}, nil},
 		"a failed member": {func(ctx context.Context, _ func(), m *Member) error { m.fail(broken); <-ctx.Done(); return ctx.Err() }, broken},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -17,7 +17,7 @@ import (
 func (c *Config) applySecret() (err error) {
 	if c.needsGeneratedSecret() {
 		c.Secret = secret.New()
-		c.generatedSecret = c.Secret
+		c.generatedSecret, c.secretGate = c.Secret, newSecretGate()
 	}
 	if err := c.cleanCertificateHosts(); err != nil || c.Secret == "" {
 		return err

@@ -63,7 +63,7 @@ type Config struct {
 
 // StoredSecret connects the instance's secret with the one beside the arbiter's record. Its methods may be called concurrently.
 type StoredSecret interface {
-	// Adopt offers the stored secret to an instance that has no cluster yet.
+	// Adopt offers the stored secret to an instance that has no cluster yet. It is "" if the arbiter has none.
 	Adopt(stored string)
 	// ToStore returns the secret for the next write, or "". stored is the one that the record has had.
 	ToStore(stored string) string

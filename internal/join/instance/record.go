@@ -70,9 +70,11 @@ func (in *Instance) offerStoredSecret(data []byte) {
 	if in.cfg.Secret == nil || hasItsCluster {
 		return
 	}
-	if r := mandate.Peek(data); r != nil && r.Secret != "" {
-		in.cfg.Secret.Adopt(r.Secret)
+	var stored string
+	if r := mandate.Peek(data); r != nil {
+		stored = r.Secret
 	}
+	in.cfg.Secret.Adopt(stored)
 }
 
 // takeRecord learns from a record with this cluster's ID, unless that is a copy from another environment. in.mu is held.

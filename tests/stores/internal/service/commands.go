@@ -31,6 +31,14 @@ func (s *service) do(ctx context.Context, command, argument string) error {
 			s.note(time.Now(), "ran", argument, token)
 			return nil
 		})
+	case "lead":
+		return client.Lead(ctx, s.locks, "leader", func(ctx context.Context, token int64) error {
+			for at := time.Now(); ctx.Err() == nil; at = time.Now() {
+				s.note(at, "holds", "leader", token)
+				pause(ctx)
+			}
+			return nil
+		}, client.WithTTL(s.ttl))
 	case "exit":
 		os.Exit(0)
 	case "status":

@@ -78,6 +78,7 @@ func OpenSQL(driverName, source, name string) Store {
 			s.invalid = errors.Join(s.invalid, fmt.Errorf("arbiter: %w", errInMemory))
 		}
 		s.location, s.formerLocation = from.locations(s.local, name)
+		s.server = from.host()
 	}
 	return s
 }

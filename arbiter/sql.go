@@ -67,6 +67,7 @@ type sqlStore struct {
 	invalid  error
 
 	formerLocation string
+	server         string // the host in the data source name
 
 	sql      atomic.Pointer[statements]   // set by the first call that finds the table's schema
 	lastRead atomic.Pointer[storedRecord] // nil until the table has had the row, which makes the choice of its schema final

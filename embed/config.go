@@ -115,7 +115,8 @@ type Config struct {
 	LeaveTimeout time.Duration
 	// AdvertisePeer is the address at which other instances reach this one. The default is the
 	// listen address, or the local IP address that is used to reach the others. Without Join, that is
-	// the address of the default route, or loopback with SQLite.
+	// the address on the route to the database, or that on the default route if the database is on
+	// loopback or the instances cannot reach each other on its network. With SQLite it is loopback.
 	AdvertisePeer string
 	// AutoInit bootstraps a cluster without `raftlock init`. It does so once all addresses in Join
 	// respond, there are at least three instances, and none of them has ever been in contact with a

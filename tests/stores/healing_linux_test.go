@@ -60,6 +60,7 @@ func TestHealing(t *testing.T) {
 		rows = append(rows, restartRows...)
 		rows = slices.Concat(comebackRows, outsiderRows, rows) // the longest first
 		rows = append(rows, quietRows...)
+		rows = append(rows, addressRows...)
 	} else {
 		rows = append(rows,
 			healingRow{"the database of a shared pool hangs", false, func(f *fleet) { loseDatabase(f, stalled, "exhaust forever") }},

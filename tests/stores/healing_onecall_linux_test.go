@@ -90,6 +90,7 @@ func interruptOnlyInstance(f *fleet) {
 		p = f.start(1)[0]
 		f.serves(p, "the next start", begun, 3*time.Second)
 	}
+	f.forbidInLogs("level=WARN", "level=ERROR")
 }
 
 // A command with the service's code calls os.Exit: a while after its start, or after its first lock.

@@ -57,6 +57,8 @@ type Config struct {
 	// Relocate, unless it is nil, corrects Address and Node.ClientAddress by the routes to the addresses
 	// behind Join, and to the instances that were heard. It may be called concurrently.
 	Relocate func(ctx context.Context, listed, heard []string) (peer, client string, sure bool)
+	// Locator, unless it is nil, chooses Address and Node.ClientAddress anew. It is for an instance without Join.
+	Locator Locator
 
 	resignAfter time.Duration // how long an ephemeral voter waits for a successor
 }

@@ -13,6 +13,7 @@
 // says (pilot.go). An instance that finds its name there starts a node (seat.go), and leave.go gives the seat up.
 //
 // A newcomer finds the others behind Join (lookup.go), or at the last writer of the arbiter's record (environment.go).
+// Without Join, address.go chooses the network on which they talk.
 //
 // A node never forms a cluster by itself. With an arbiter, a takeover does: arbiter.go leads to it. An operator
 // can ask for a bootstrap (bootstrap.go), or for a live recovery (coordinator.go, survivor.go).

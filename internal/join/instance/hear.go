@@ -39,7 +39,8 @@ func (in *Instance) hear(s raftlock.PeerStream, m *protocol.Message, dialled boo
 	}
 	mayBeACopy := m.Process.ID != 0 && m.Process.Age == 0 // of a data directory; it must not replace the report of its original
 	uninvited := !dialled && in.isUninvited(k, from)
-	if from.ID == k.ID || mayBeACopy || uninvited {
+	isAboutToMove := m.Detour != ""
+	if from.ID == k.ID || mayBeACopy || uninvited || isAboutToMove {
 		return nil
 	}
 	if in.book.Note(contacts.Contact{Report: *from, Leader: m.Leader, Roster: m.Roster, At: time.Now()}) {

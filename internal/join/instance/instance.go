@@ -57,6 +57,8 @@ type Instance struct {
 	arbitration   *arbitration  // nil without an arbiter; it belongs to its goroutine, and then to release
 	arbiterWanted chan struct{} // see askArbiter
 
+	locating sync.Mutex // held while cfg.Locator is used, and its result applied
+
 	news atomic.Bool // something has changed since the last round of the founding
 
 	leaving   sync.Once // see Leave
@@ -150,6 +152,7 @@ func (in *Instance) open() error {
 	in.hadSeat = seated
 	if seated {
 		lastAddress := in.stored.Address
+		in.resumeAddress(lastAddress)
 		in.update(func(k *knowledge) { k.KnowsCluster = true })
 		in.life.Go("look for an original", func() { in.lookForOriginal(lastAddress) })
 		if err := in.resumeSeat(); err != nil {

@@ -30,6 +30,7 @@ type knowledge struct {
 	handshake     *certs.HandshakeError // if that is one of the reasons
 	undialable    bool                  // a leader has failed to dial this instance, and none has succeeded since
 	arbiter       arbiterState
+	location      location
 }
 
 func (in *Instance) currentState() knowledge {

@@ -41,6 +41,7 @@ func (in *Instance) lookUp() {
 		switch {
 		case !in.hasLeader(&k):
 			in.refreshListed()
+			in.tryDetour(&k)
 		case k.view.LeaderName == k.Name:
 			strangers := in.refreshListed()
 			for _, c := range append(in.contacts(), contacts.Contact{Report: *in.report(&k)}) {

@@ -147,6 +147,9 @@ func (in *Instance) answer(question *protocol.Message) *protocol.Message {
 			return &protocol.Message{Error: err.Error(), Final: errors.Is(err, bootstrap.ErrClusterExists)}
 		}
 	}
+	if question.Detour != "" {
+		return in.serveDetour(question.Detour)
+	}
 	if question.Recover != nil {
 		return in.serveRecover(*question.Recover)
 	}

@@ -49,6 +49,9 @@ func (in *Instance) loadRecord(ctx context.Context) (got read, err error) {
 	if err == nil {
 		got.Record = r
 	}
+	if err == nil || got.Foreign != nil {
+		in.chooseAddress(ctx, data)
+	}
 	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
 		err = fmt.Errorf("%v: %w", named, err)
 	}
@@ -129,7 +132,7 @@ func (in *Instance) put(ctx context.Context, version string, r *mandate.Record) 
 	if err != nil {
 		return err
 	}
-	return in.cfg.Arbiter.Swap(ctx, version, data)
+	return in.cfg.Arbiter.Swap(ctx, version, in.withOtherAddress(data, r.Writer))
 }
 
 func (in *Instance) closeArbiter() error {

@@ -15,8 +15,7 @@ func (in *Instance) tellDiskIfAlone(k *knowledge) error {
 	if !ok || k.view.Index == 0 {
 		return nil
 	}
-	place, _ := k.view.Seat(k.Name)
-	return disk.SetAlone(place.Voter && k.view.Voters() == 1)
+	return disk.SetAlone(k.isOnlyVoter())
 }
 
 // keepNeededLog spares the next start a takeover, if this instance could neither hand its seat over

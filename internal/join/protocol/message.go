@@ -22,6 +22,9 @@ type Message struct {
 	Tunnel bool         `json:"tunnel,omitempty"`
 	Init   *InitRequest `json:"init,omitempty"`
 
+	// Detour asks the only voter to advertise this address of its own: the sender reaches no other.
+	Detour string `json:"detour,omitempty"`
+
 	// Recover asks to lead a live recovery, and Plan answers that. Step is one of its steps, and Remains answers that.
 	Recover *RecoverRequest       `json:"recover,omitempty"`
 	Plan    *RecoveryPlan         `json:"plan,omitempty"`

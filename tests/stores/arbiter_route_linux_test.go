@@ -1,0 +1,28 @@
+package stores_test
+
+import (
+	"context"
+	"net"
+	"testing"
+
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
+)
+
+func TestServerSaysWhichAddressItSees(t *testing.T) {
+	t.Parallel()
+	_, port, _ := net.SplitHostPort(testport.Reserve(t))
+	for driver, c := range map[string]struct{ source, client, server string }{
+		"pgx":   {startPostgreSQLAt(t, "127.0.0.2", port), "127.0.0.1", "127.0.0.2"},
+		"mysql": {startMariaDB(t), "localhost", ""}, // on a Unix socket
+	} {
+		store := arbiter.OpenSQL(driver, c.source, "billing").(interface {
+			Route(context.Context) (client, server string)
+			Close() error
+		})
+		if client, server := store.Route(t.Context()); client != c.client || server != c.server {
+			t.Errorf("%s: client %q, server %q", driver, client, server)
+		}
+		must(t, store.Close())
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -33,8 +34,10 @@ const shortGrace, shortTTL, longerTTL = 10 * time.Second, 3 * time.Second, 24 * 
 
 type unattended struct {
 	*world
-	size     int
-	finished atomic.Int64
+	size int
+	// Either the arbiter's clock may be wrong, or those of the instances.
+	skewsArbiter bool
+	finished     atomic.Int64
 }
 
 func simulateUnattended(t *testing.T, dice *rand.Rand) {
@@ -46,6 +49,7 @@ func simulateUnattended(t *testing.T, dice *rand.Rand) {
 		Arbiter: true, ArbiterGrace: shortGrace, Limits: raftlock.Limits{DefaultTTL: shortTTL}, Seed: dice.Uint64(),
 		VoterGrace: time.Second + u.span(), UnlistAfter: 2 * u.span(), ListAfter: u.span(), WithoutJoin: dice.IntN(2) == 0,
 	})
+	u.skewsArbiter = dice.IntN(2) == 0
 	u.fill()
 	remote := u.Dial()
 	u.contend(ctx, remote)
@@ -60,7 +64,7 @@ func simulateUnattended(t *testing.T, dice *rand.Rand) {
 		u.expectProgress()
 		u.finishWork(remote, round)
 		u.loseRecord()
-		[]func(){u.failOver, u.receiveCopy}[dice.IntN(2)]()
+		[]func(){u.failOver, u.receiveCopy, u.loopRestarts}[dice.IntN(3)]()
 		u.expectProgress()
 	}
 }
@@ -119,7 +123,7 @@ func (u *unattended) strike() {
 		u.fill()
 		return
 	}
-	switch u.dice.IntN(14) {
+	switch u.dice.IntN(17) {
 	case 0:
 		u.Partition(some...)
 	case 1:
@@ -156,15 +160,60 @@ func (u *unattended) strike() {
 		for _, i := range some {
 			u.adopt(u.Restart(i))
 		}
+	case 14:
+		u.skewClock(some[0])
+	case 15: // a failover that loses nothing, which nobody can tell
+		u.Arbiter().Backup()()
 	}
 	if u.dice.IntN(3) > 0 {
 		u.fill()
 	}
 }
 
-// expectProgress allows for one more takeover: the last one may have been written too late for its instance.
+func (u *unattended) skewClock(i *testcluster.Instance) {
+	hooks, by := clusterhooks.OfDeployment(u.Deployment), time.Duration(u.dice.Int64N(int64(2*time.Hour)))-time.Hour
+	if u.skewsArbiter {
+		hooks.SkewArbiter(by)
+	} else {
+		hooks.SkewInstance(i.Name(), by)
+	}
+}
+
+// loopRestarts kills all instances again and again, each time before any could have watched for a grace period.
+// Some keep their disks. That must not keep the short lock from being granted.
+func (u *unattended) loopRestarts() {
+	const life, limit = shortGrace / 2, 2*shortGrace + 4*shortTTL + 15*time.Second
+	hooks := clusterhooks.OfDeployment(u.Deployment)
+	hooks.SkewArbiter(0) // with a wrong clock, only a process that watches for the whole time takes over
+	for _, i := range u.Instances() {
+		hooks.SkewInstance(i.Name(), 0)
+	}
+	time.Sleep(shortGrace / 2)
+	keepsDisk := u.dice.IntN(2) == 0
+	for begun := time.Now(); ; {
+		old := u.Instances()
+		u.end(u.Kill, old...)
+		before := u.finished.Load()
+		if keepsDisk {
+			u.adopt(u.Restart(old[0]))
+		}
+		u.fill()
+		if time.Sleep(life); u.finished.Load() > before {
+			return
+		}
+		if time.Since(begun) > limit {
+			u.t.Fatalf("no work has finished in a restart loop of %v: %v", limit, u.Instances()[0].Probe(u.ctx))
+		}
+	}
+}
+
+// healingLimit is how long after the last fault the cluster serves again. That allows for a takeover that was
+// written too late for its instance, and then for the longest wait, which is that of an outsider.
+const healingLimit = 4*shortGrace + longerTTL + 15*time.Second
+
+// expectProgress checks that every state heals.
 func (u *unattended) expectProgress() {
-	before, limit := u.finished.Load(), 2*shortGrace+longerTTL+25*time.Second
+	before, limit := u.finished.Load(), healingLimit
 	for begun := time.Now(); u.finished.Load() < before+10; time.Sleep(time.Second) {
 		if time.Since(begun) > limit {
 			u.t.Fatalf("%d pieces of work have finished in %v after the faults: %v", u.finished.Load()-before, limit, u.Instances()[0].Probe(u.ctx))

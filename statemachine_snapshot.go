@@ -328,10 +328,21 @@ func (t *table) finishLoad() {
 
 // Recovered implements fsm.Machine.
 func (t *table) Recovered(floor int64) fsm.Machine {
+	return t.recovered(floor, func(l *lockRecord) bool { return l.id != fsm.PauseLock })
+}
+
+// WithoutLeases implements fsm.Machine.
+func (t *table) WithoutLeases(isRecord func(lock, owner string, m command.Metadata) bool) fsm.Machine {
+	return t.recovered(0, func(l *lockRecord) bool {
+		return !l.held() || !l.shared() && isRecord(l.id, l.owner, l.terms.pairs())
+	})
+}
+
+func (t *table) recovered(floor int64, keeps func(*lockRecord) bool) fsm.Machine {
 	next := newTable()
 	next.at, next.token, next.seq, next.freeings = t.at, max(t.token, floor), t.seq, t.freeings
 	t.locks.from("", func(l *lockRecord) bool {
-		if l.id != fsm.PauseLock {
+		if keeps(l) {
 			next.loadLock(recoveredGrant(*l))
 			t.shares.tree.of(l.id, func(g lockRecord) bool {
 				next.loadShare(recoveredGrant(g))

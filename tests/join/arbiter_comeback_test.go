@@ -73,6 +73,32 @@ func TestLateSuccessorsWaitOnlyForLongTTLs(t *testing.T) {
 	})
 }
 
+func TestLateSurvivorFreesTheLocksInItsLog(t *testing.T) {
+	withoutJoin(t, 3, func(t *testing.T, s *site) {
+		once := func(c client.Client) bool {
+			ran, err := client.Once(t.Context(), c, "report", 24*time.Hour, doNothing)
+			check(t, err)
+			return ran
+		}
+		once(s.remote)
+		s.hold(s.remote, "exclusive", usualTTL)
+		shared, err := client.Hold(t.Context(), s.remote, "shared", client.Shared())
+		check(t, err)
+		s.releaseAtEnd(shared)
+		voters := s.Settle()
+		s.Kill(voters...)
+		time.Sleep(5 * time.Minute)
+		survivor := s.Restart(voters[0])
+		s.grantsWithin(10*time.Second, survivor.Client())
+		for _, lock := range []string{"exclusive", "shared"} {
+			check(t, client.Do(t.Context(), survivor.Client(), lock, doNothing, client.NoWait()))
+		}
+		if once(survivor.Client()) {
+			t.Error("finished work has run again")
+		}
+	})
+}
+
 // The old instance serves until its mandate ends, but has lost the arbiter and the others.
 func TestOneWrongClockGivesNoSecondHolder(t *testing.T) {
 	mostlyIdle(t)

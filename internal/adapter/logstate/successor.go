@@ -40,6 +40,8 @@ type Options struct {
 	Records []fsm.Record
 	// Reserved are single locks that wait for longer than Pause.
 	Reserved map[string]time.Duration
+	// IsRecord, unless it is nil, says that all leases but those in Reserved have run out. Only the grants that it accepts are kept.
+	IsRecord func(lock, owner string, m command.Metadata) bool
 	// DryRun only reports. Reading a directory still repairs a torn log, as a start does.
 	DryRun bool
 }
@@ -102,6 +104,9 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 		Format: s.Header.Format, Cluster: s.Header.Cluster, Index: index, Term: term,
 		Conf: snapshot.Conf{Voters: []uint64{self.NodeID}},
 	}}
+	if o.IsRecord != nil {
+		next.Table = next.Table.WithoutLeases(o.IsRecord)
+	}
 	if len(o.Reserved) > 0 {
 		// The first Recovered has dropped the waiters, and the second keeps callers from acquiring the reserved grants again.
 		fsm.Reserve(next.Table, s.Header.Format, o.Reserved, o.Now.UnixMicro())

@@ -178,6 +178,9 @@ func (in *Instance) finishTakeover(from *remains, r *mandate.Record, pause fsm.L
 		log = liverecovery.Log{}
 	}
 	options := logstate.Options{Now: time.Now(), Pause: &pause.Others, Reserved: pause.ByName, Floor: r.Generation, Records: in.workBeyond(r, &log)}
+	if leasesHaveRunOut := r.Began.Reason == mandate.Abandoned && pause.Others == 0; leasesHaveRunOut {
+		options.IsRecord = replica.IsRecord // the log's own clock has not counted that time
+	}
 	in.update(func(k *knowledge) {
 		k.arbiter.manual, k.arbiter.recovered, k.arbiter.unreached = mandate.Takeover{}, 0, nil
 		k.undialable = false
@@ -207,7 +210,7 @@ func (in *Instance) logTakeover(r *mandate.Record, jobRecords int) {
 	in.cfg.Audit.Info("takeover", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "generation", r.Generation,
 		"reason", t.Reason, "pause", t.Pause, "job_records", jobRecords, "may_have_lost", t.Lost())
 	if t.Lost() != "" {
-		in.log.Warn("took over the cluster; it grants no locks until the recovery pause ends",
+		in.log.Warn("took over the cluster; it grants locks after the pause",
 			"reason", t.Reason, "pause", t.Pause, "locks_that_wait_longer", t.Reserved, "may_have_lost", t.Lost())
 	}
 }

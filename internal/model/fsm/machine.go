@@ -38,6 +38,8 @@ type Machine interface {
 	// Recovered returns a new table for a cluster that has lost the end of its log. It has
 	// the same grants, but for PauseLock, and no waiters. Its next token is above floor.
 	Recovered(floor int64) Machine
+	// WithoutLeases is Recovered without a floor, for a cluster whose leases have all run out. Of the grants, it keeps only the records.
+	WithoutLeases(isRecord func(lock, owner string, m command.Metadata) bool) Machine
 
 	// Now is the stamp of the last entry.
 	Now() command.Time

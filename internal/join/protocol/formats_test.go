@@ -43,3 +43,11 @@ func TestGenerationsAreReadAndWritten(t *testing.T) {
 		t.Errorf("it reads %+v and %+v", m.From, m.View.Arbiter)
 	}
 }
+
+func TestDialbacksAndDrainsAreReadAndWritten(t *testing.T) {
+	var m Message
+	released.RoundTrip(t, "testdata/dialbacks.json", &m)
+	if !m.From.Drains || !m.View.Dialled || !m.View.Undialable {
+		t.Errorf("it reads %+v and %+v", m.From, m.View)
+	}
+}

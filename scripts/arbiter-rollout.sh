@@ -10,10 +10,15 @@ shift
 old=$(mktemp -d)
 trap 'rm -rf "$old"' EXIT
 git archive "$from" | tar -x -C "$old"
-service=$old/fence/sqlrow/internal/service # where the releases have the module with the SQL drivers
+service=$old/tests/stores/internal/service
+[ -d "$service" ] || service=$old/fence/sqlrow/internal/service # where older releases have the module with the SQL drivers
 rm -rf "$service"
 cp -R tests/stores/internal/service "$service"
-rm "$service/run.go"
+if [ -f "$old/embed/run.go" ]; then
+	set -- -arbiter.old-has-run "$@"
+else
+	rm "$service/run.go"
+fi
 test=TestArbiterUpgrade
 if [ ! -d "$old/arbiter" ]; then
 	rm "$service/arbiter.go"

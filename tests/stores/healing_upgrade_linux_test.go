@@ -1,12 +1,15 @@
 package stores_test
 
 import (
+	"flag"
 	"fmt"
 	"testing"
 	"time"
 )
 
-// upgrade is a rollout between this version and a release that has an arbiter, but only record format 1.
+var releaseHasRun = flag.Bool("arbiter.old-has-run", false, "the older build has embed.Run, and reads record format 2")
+
+// upgrade is a rollout between this version and a release that has an arbiter.
 type upgrade struct {
 	*fleet
 	current, released fleetConfig
@@ -31,6 +34,9 @@ func TestArbiterUpgrade(t *testing.T) {
 func rollUpAndBack(f *fleet, withoutJoin bool, mishap func(*upgrade)) {
 	u := &upgrade{fleet: f, current: f.fleetConfig, released: f.fleetConfig}
 	u.current.withoutJoin, u.released.program = withoutJoin, *releasedService
+	if *releaseHasRun && withoutJoin {
+		u.released.withoutJoin, f.secrets = true, ""
+	}
 	f.fleetConfig = u.released
 	f.firstStart(3)
 	f.work(f.remote)
@@ -38,7 +44,7 @@ func rollUpAndBack(f *fleet, withoutJoin bool, mishap func(*upgrade)) {
 	f.awaitWork(f.remote)
 	f.awaitEvent(time.Time{}, f.remote.name, "holds", "long")
 	f.fillHistory(f.remote, 0, 12)
-	f.await("the record has more than 4 KiB of jobs", func() bool { return f.stored().size > 6<<10 })
+	f.await("the record has more than 4 KiB of jobs", func() bool { return f.stored().size > 6<<10 || f.stored().Format == 2 })
 
 	u.rollTo(u.current, true, mishap)
 	u.rollTo(u.released, false, mishap)
@@ -54,7 +60,7 @@ func (u *upgrade) rollTo(version fleetConfig, usesSecondRow bool, mishap func(*u
 	u.replace(old[0]).tell("hold-long long")
 	u.settle()
 	u.await("the record has the finished work", func() bool { return u.stored().Record.Work.Apart == nil })
-	if got := u.stored().Format; got != 1 {
+	if got := u.stored().Format; got != 1 && !*releaseHasRun {
 		u.t.Errorf("the record has format %d while the release is a member", got)
 	}
 	mishap(u)

@@ -87,6 +87,13 @@ var baselines = []baseline{
 			":!examples/service", // it needs SQL drivers, which this module lacks
 		},
 	},
+	{
+		commit: "25a96b0a",
+		examples: []string{
+			"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md",
+			":!internal/*_test.go", ":!examples/nightly/*_test.go", ":!examples/service",
+		},
+	},
 }
 
 func (b baseline) fixture(name string) string { return filepath.Join("testdata", b.commit, name) }

@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"cmp"
 	"os"
 	"path"
 	"path/filepath"
@@ -15,12 +14,6 @@ var sampled = []string{
 	"./internal/join/autopilot", "./internal/join/bootstrap", "./internal/join/instance", "./internal/join/protocol",
 }
 
-// releasedAs is where the newest baseline has the code of a package that has moved since. The recorders are written for that baseline.
-var releasedAs = map[string]string{
-	"./internal/join/autopilot": "./internal/cluster/autopilot", "./internal/join/bootstrap": "./internal/cluster/autopilot",
-	"./internal/join/instance": "./internal/adapter/instance", "./internal/join/protocol": "./internal/adapter/protocol",
-}
-
 func TestSamples(t *testing.T) {
 	if *record {
 		recordSamples(t, baselines[len(baselines)-1].commit)
@@ -32,11 +25,10 @@ func TestSamples(t *testing.T) {
 func recordSamples(t *testing.T, commit string) {
 	tree := source(t, commit)
 	for _, pkg := range sampled {
-		released := cmp.Or(releasedAs[pkg], pkg)
-		write(t, filepath.Join(tree, released, "recorder_test.go"), read(t, "testdata/recorders/"+path.Base(pkg)+".go"))
-		write(t, filepath.Join(tree, released, "recorder_main_test.go"), "package "+path.Base(released)+recorderMain)
-		run(t, tree, "go", "test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$", released)
-		from, to := filepath.Join(tree, released, "samples"), filepath.Join(checkout, pkg, "testdata", commit)
+		write(t, filepath.Join(tree, pkg, "recorder_test.go"), read(t, "testdata/recorders/"+path.Base(pkg)+".go"))
+		write(t, filepath.Join(tree, pkg, "recorder_main_test.go"), "package "+path.Base(pkg)+recorderMain)
+		run(t, tree, "go", "test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$", pkg)
+		from, to := filepath.Join(tree, pkg, "samples"), filepath.Join(checkout, pkg, "testdata", commit)
 		check(t, os.RemoveAll(to))
 		check(t, os.CopyFS(to, os.DirFS(from)))
 		check(t, os.RemoveAll(from))

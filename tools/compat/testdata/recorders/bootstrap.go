@@ -1,18 +1,20 @@
-package autopilot
+package bootstrap
 
 import (
 	"encoding/json"
 	"fmt"
 	"testing"
+
+	"github.com/raftlock/raftlock/internal/join/census"
 )
 
 func samples(*testing.T) map[string][]byte {
-	var answers []Answer
+	var answers []census.Answer
 	for i, id := range []uint64{1<<63 + 1, 7, 10} {
-		answers = append(answers, Answer{Report: Report{ID: id, Name: fmt.Sprint("web-", i), Address: fmt.Sprintf("web-%d.test:7101", i)}})
+		answers = append(answers, census.Answer{Report: census.Report{ID: id, Name: fmt.Sprint("web-", i), Address: fmt.Sprintf("web-%d.test:7101", i)}})
 	}
-	verdict := Founding(7, 0, answers)
-	var reports []Report
+	verdict := Decide(7, 0, answers)
+	var reports []census.Report
 	for _, a := range answers {
 		a.Report.Promise = verdict.Promise
 		reports = append(reports, a.Report)

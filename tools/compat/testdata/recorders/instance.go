@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/cluster/autopilot"
+	"github.com/raftlock/raftlock/internal/join/liverecovery"
 )
 
 // The sample sets every key. The ids are too large for a JSON number.
@@ -13,7 +13,7 @@ func samples(*testing.T) map[string][]byte {
 	const id, cluster = 1<<63 + 1, 1<<63 + 3
 	return map[string][]byte{"state.json": orPanic(json.Marshal(state{
 		ID: id, Name: "web-1", KnowsCluster: true, Cluster: cluster, Promise: "0f1e", Pause: time.Second, Discard: true,
-		Address: "web-1.test:7101", CopyOf: "web-2.test:7101", Roster: 9, HeardOf: cluster, Arbiter: 11, Generation: 12, NeedsMandate: true,
-		Recovery: autopilot.Attempt{ID: 1<<63 + 4, Stopped: true, Choice: autopilot.Choice{Instance: id, Label: "web-1@000004"}},
+		Address: "web-1.test:7101", CopyOf: "web-2.test:7101", Roster: 9, HeardOf: cluster, Arbiter: 11, Generation: 12, Confirmed: 12, NeedsMandate: true,
+		Recovery: liverecovery.Attempt{ID: 1<<63 + 4, Stopped: true, Choice: liverecovery.Choice{Instance: id, Label: "web-1@000004"}},
 	}))}
 }

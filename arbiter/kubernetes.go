@@ -60,6 +60,8 @@ func (s *leaseStore) String() string {
 	return "Lease " + strings.TrimPrefix(s.namespace+"/"+s.name, "/")
 }
 
+func (s *leaseStore) RecordName() string { return s.name }
+
 func (s *leaseStore) Validate() error {
 	if len(s.name) > 253 || !leaseName.MatchString(s.name) {
 		return fmt.Errorf("arbiter: invalid name of a Lease %.64q: want up to 253 lower-case letters, digits, '-' and '.', with a letter or digit at each end", s.name)

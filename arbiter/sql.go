@@ -90,6 +90,9 @@ func newSQLStore(pool pool, name string) *sqlStore {
 func (s *sqlStore) String() string  { return fmt.Sprintf("row %q of table %s", s.name, tableName) }
 func (s *sqlStore) Validate() error { return s.invalid }
 
+// RecordName lets a user of the raftlock command choose among several clusters.
+func (s *sqlStore) RecordName() string { return s.name }
+
 // KeepsSecrets tells package embed that it may store the cluster's secret with the record.
 func (s *sqlStore) KeepsSecrets() bool { return true }
 

@@ -106,13 +106,16 @@ func TestArbiterAloneMakesOneClusterWithTLS(t *testing.T) {
 	}
 
 	for left := len(all); left >= 0; left-- {
-		if dirs, err := os.ReadDir(place); err != nil || len(dirs) != left {
+		if dirs, err := filepath.Glob(filepath.Join(place, "v2-*")); err != nil || len(dirs) != left {
 			t.Fatalf("%d instances have the directories %v: %v", left, dirs, err)
 		}
 		if left > 0 {
 			_ = all[left-1].Close() // it may take too long on a busy machine
 			<-all[left-1].closed
 		}
+	}
+	if files, err := os.ReadDir(place); err != nil || len(files) > 0 {
+		t.Errorf("the instances have left %v: %v", files, err)
 	}
 }
 

@@ -126,9 +126,9 @@ func (c *certificates) health() (problem string, fatal bool) {
 	return strings.Join(problems, "; "), fatal
 }
 
-// sawCaller remembers a caller's certificate. Those of instances renew themselves.
+// sawCaller remembers a caller's certificate. Those of instances renew themselves, and a local caller has no real one.
 func (c *certificates) sawCaller(call access.Call) {
-	if name := call.Name(); c.client != nil && name != secret.InstanceName {
+	if name := call.Name(); c.client != nil && name != secret.InstanceName && name != localIdentity {
 		c.callers.Saw(strings.ToValidUTF8(name, "?"), call.Certificate, time.Now())
 	}
 }

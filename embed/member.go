@@ -49,6 +49,7 @@ type Member struct {
 	scratch  *walstore.Scratch // nil if DataDir was given
 	watching sync.WaitGroup    // the goroutines that watch certs and host
 	outlet   *outlet           // nil when nobody is served outside of the process
+	local    *outlet           // for the raftlock command; may be nil
 
 	wasReady atomic.Bool // ReadinessHandler has answered 200
 
@@ -242,6 +243,9 @@ func (m *Member) close() error {
 	err := m.core.Close()
 	if m.outlet != nil {
 		m.outlet.close()
+	}
+	if m.local != nil {
+		m.local.close()
 	}
 	m.watching.Wait()
 	if m.scratch != nil {

@@ -52,6 +52,8 @@ type assembly struct {
 	members lockservice.Membership             // nil if the core never has a node
 	voters  func() ([]string, <-chan struct{}) // lockservice.Config.Voters; nil without Join
 
+	servesLocal bool
+
 	// opened is what a failure must close, the newest first. The listeners in cfg come last.
 	opened []io.Closer
 }
@@ -71,6 +73,7 @@ func open(cfg Config, bind listenFunc) (_ *Member, err error) {
 		return nil, err
 	}
 	mode := cfg.mode()
+	a.servesLocal = cfg.servesLocalCommand() // before prepare sets PeerListener
 	if err := mode.prepare(a); err != nil {
 		return nil, err
 	}
@@ -158,6 +161,9 @@ func (a *assembly) serve() {
 		served.Members = a.members
 	}
 	m.service = lockservice.New(served)
+	if a.servesLocal {
+		a.serveLocal(served)
+	}
 	served.Backend, served.Leader = m.core.httpBackend()
 	m.api, m.apiGate = lockservice.New(served), admission.NewGate(clock.Clock{}, func() { m.apiShed.Add(1) })
 	m.openPage(cfg, served.Gate)

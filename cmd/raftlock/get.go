@@ -39,6 +39,7 @@ more than a minute. Its history is still shown.`,
 	cmd.Flags().BoolVar(&g.waiters, "waiters", false, "list the waiters in the queue")
 	cmd.Flags().BoolVar(&g.json, "json", false, "print a JSON object")
 	g.Register(cmd)
+	g.RegisterLocal(cmd)
 	g.RegisterTimeout(cmd)
 	return cmd
 }

@@ -29,6 +29,7 @@ To see who owns an item, run raftlock get on its lock, which is NAME:group:item:
 	}
 	cmd.Flags().BoolVar(&l.json, "json", false, "print a JSON array")
 	l.Register(cmd)
+	l.RegisterLocal(cmd)
 	l.RegisterTimeout(cmd)
 	return cmd
 }

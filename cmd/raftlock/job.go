@@ -62,6 +62,7 @@ func jobAction(verb, short, long string, act jobFunc) *cobra.Command {
 		},
 	}
 	conn.Register(cmd)
+	conn.RegisterLocal(cmd)
 	conn.RegisterTimeout(cmd)
 	return cmd
 }

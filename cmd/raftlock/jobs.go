@@ -31,6 +31,7 @@ Use raftlock job to manage a single job or to see its history.`,
 	}
 	cmd.Flags().BoolVar(&l.json, "json", false, "print a JSON array")
 	l.Register(cmd)
+	l.RegisterLocal(cmd)
 	l.RegisterTimeout(cmd)
 	return cmd
 }

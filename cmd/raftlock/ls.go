@@ -40,6 +40,7 @@ The cluster remembers a released lock for one minute. Use --all to include those
 	f.Var(&l.metadata, "metadata", "only locks with this `key=value`")
 	f.BoolVar(&l.json, "json", false, "print a JSON array")
 	l.Register(cmd)
+	l.RegisterLocal(cmd)
 	l.RegisterTimeout(cmd)
 	return cmd
 }

@@ -56,7 +56,7 @@ func execute(ctx context.Context, args []string, out, errOut io.Writer) (code in
 		}
 	}
 	cmd, err := root.ExecuteContextC(ctx)
-	err = connect.NameJoin(cmd, connect.NameProxy(cmd, err))
+	err = connect.NameLocal(cmd, connect.NameJoin(cmd, connect.NameProxy(cmd, err)))
 	var message strings.Builder
 	code = exit.Report(ctx, err, cmd.CommandPath(), parsed, &message)
 	if message.Len() == 0 || output.WriteLast(ctx, errOut, message.String()) {
@@ -73,7 +73,8 @@ func rootCommand() *cobra.Command {
 		Long: `raftlock runs commands under a distributed lock, inspects locks and jobs, and operates
 a lock cluster. To see a cluster at work, run: raftlock demo
 
-Commands that connect to a cluster take its addresses from --endpoints. A flag marked
+Beside an instance that has an arbiter, commands such as ls, get and status need no flags.
+Elsewhere, they take the cluster's addresses from --endpoints. A flag marked
 [$RAFTLOCK_...] can also be set through that environment variable. The cluster secret is
 read from RAFTLOCK_SECRET, unless you pass --secret-file, a TLS flag or --insecure.`,
 		Example:           "  raftlock lock nightly-report -- ./report\n  raftlock ls\n  raftlock status",

@@ -42,6 +42,7 @@ clock can then miss an old share or release a new one, so check with raftlock ge
 	f.StringVar(&r.reason, "reason", "", "with --force: `text` to record in the member's audit log")
 	flags.FromEnvironment(cmd, "client-id")
 	r.Register(cmd)
+	r.RegisterLocal(cmd)
 	r.RegisterTimeout(cmd)
 	return cmd
 }

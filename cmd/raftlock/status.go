@@ -49,6 +49,7 @@ of its addresses.`,
 	cmd.Flags().BoolVar(&s.json, "json", false, "print a JSON array, one object for each endpoint; with --cluster, one object")
 	cmd.Flags().BoolVar(&s.cluster, "cluster", false, "check the whole cluster, as seen by the endpoints that answer")
 	s.Register(cmd)
+	s.RegisterLocal(cmd)
 	s.RegisterTimeout(cmd)
 	return cmd
 }

@@ -41,6 +41,7 @@ The exit code is then 69 if no member answers.`,
 	cmd.Flags().BoolVar(&t.once, "once", false, "print one view and exit")
 	cmd.Flags().BoolVar(&t.json, "json", false, "print one view as a JSON object")
 	t.Register(cmd)
+	t.RegisterLocal(cmd)
 	return cmd
 }
 

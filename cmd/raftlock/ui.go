@@ -31,6 +31,7 @@ It exits with 69 if no member answers at startup.`,
 	}
 	cmd.Flags().Uint16Var(&u.port, "port", 0, "`port` to listen on at 127.0.0.1; default: any free port")
 	u.Register(cmd)
+	u.RegisterLocal(cmd)
 	u.RegisterTimeout(cmd)
 	return cmd
 }

@@ -39,6 +39,7 @@ Exit codes:
 	}
 	cmd.Flags().BoolVar(&w.json, "json", false, "print a JSON object on each line")
 	w.Register(cmd)
+	w.RegisterLocal(cmd)
 	w.RegisterTimeout(cmd)
 	return cmd
 }

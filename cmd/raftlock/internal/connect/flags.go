@@ -33,6 +33,7 @@ type Flags struct {
 	secretFile            string
 	timeout               time.Duration // of each call; 0 is the client's own
 	warn                  func(...any)  // prints a line to standard error; nil before Register
+	local                 *localSearch  // nil without RegisterLocal
 }
 
 // Register adds the flags; each can come from the environment too.
@@ -69,6 +70,23 @@ func (c *Flags) Config() (client.Config, error) {
 	}
 	cfg.RequestTimeout = c.Timeout()
 	cfg.Endpoints = parse.List(strings.Join(c.endpoints, ","))
+	if c.local != nil {
+		switch instance, err := c.local.choose(cfg.RequestTimeout); {
+		case err != nil:
+			return client.Config{}, err
+		case instance == nil:
+		case c.choosesSecurity():
+			cfg.Endpoints = []string{instance.Address}
+		default:
+			c.local.useSocket(&cfg, instance)
+			return cfg, nil
+		}
+	}
+	return c.secured(cfg)
+}
+
+// secured checks the endpoints, and adds the credentials.
+func (c *Flags) secured(cfg client.Config) (client.Config, error) {
 	if len(cfg.Endpoints) == 0 {
 		return client.Config{}, exit.Misuse("--endpoints is empty: pass one or more host:port addresses, separated by commas")
 	}
@@ -92,6 +110,11 @@ func (c *Flags) Config() (client.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// choosesSecurity reports whether a flag or a variable says how to secure the connections.
+func (c *Flags) choosesSecurity() bool {
+	return c.secretFile != "" || c.UsesSecretVariable() || c.asksForTLS() || c.insecure
 }
 
 func (c *Flags) asksForTLS() bool {

@@ -64,8 +64,6 @@ spec:
             - {name: RAFTLOCK_MEMORY, value: "256MiB"} # raise the resources and the volume below with it
             # Keeps the voters on different nodes.
             - {name: RAFTLOCK_ZONE, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
-            # For commands that you run with kubectl exec.
-            - {name: RAFTLOCK_ENDPOINTS, value: "127.0.0.1:7101"}
           ports:
             - {name: locks, containerPort: 7101}
             - {name: api, containerPort: 8080}

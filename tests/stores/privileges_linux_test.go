@@ -1,11 +1,16 @@
 package stores_test
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 // The default privileges are those of a database with an HTTP API, and of a service with a second role.
@@ -54,8 +59,28 @@ func TestNewTablesAreClosedToVisitors(t *testing.T) {
 			wantAccess(role, "raftlock_fences", "true")
 		}
 	}
-	execAll(t, admin, "GRANT SELECT ON raftlock_arbiter TO anon", "ALTER TABLE raftlock_arbiter ENABLE ROW LEVEL SECURITY")
+	execAll(t, admin, "GRANT SELECT ON raftlock_arbiter TO anon")
+	wantLogged(t, arbiter.OpenSQL("pgx", source, "orders"), "the arbiter's table is open to the roles anon")
+	execAll(t, admin, "ALTER TABLE raftlock_arbiter ENABLE ROW LEVEL SECURITY")
 	if warning := exposure("pgx", source); warning != "" {
 		t.Errorf("a table with row-level security gives the warning %q", warning)
+	}
+}
+
+// wantLogged runs a member until its log has the text.
+func wantLogged(t *testing.T, store arbiter.Store, text string) {
+	var log testlog.Buffer
+	member, err := embed.Open(embed.Config{
+		Arbiter: store, ListenPeer: testport.Reserve(t), DataDir: t.TempDir(), Ephemeral: true, LeaveTimeout: time.Millisecond,
+		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	must(t, err)
+	defer member.Close()
+	for limit := time.After(patience); !strings.Contains(log.String(), text); {
+		select {
+		case <-limit:
+			t.Fatalf("the log lacks %q:\n%s", text, &log)
+		case <-time.After(20 * time.Millisecond):
+		}
 	}
 }

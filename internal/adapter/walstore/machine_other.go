@@ -4,6 +4,8 @@ package walstore
 
 func bootID() string { return "" }
 
+func networkID() string { return "" }
+
 func isOnVolume(string) bool { return false }
 
 // keepCleanerOut does nothing here: only systemd's cleaner looks for locks.

@@ -24,6 +24,7 @@ var errMirrorFull = errors.New("the lock table and its log are too large")
 // ends the mirror, until the next snapshot. Its methods fail only if they can neither write nor drop it.
 type mirror struct {
 	dir    string // "" if there is no place for it
+	pod    string // Machine.Pod
 	header mirrorHeader
 	log    *slog.Logger
 
@@ -85,6 +86,9 @@ func (m *mirror) replace(frames []byte) (err error) {
 			return err
 		}
 		if m.claim, err = claimDir(m.dir, os.O_CREATE); err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(m.dir, mirrorPod), []byte(m.pod), fileutil.PrivateFileMode); err != nil {
 			return err
 		}
 	}

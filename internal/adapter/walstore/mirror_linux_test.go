@@ -83,6 +83,17 @@ func (p *tenant) outgrowMirror(tb testing.TB) {
 	p.write(tb, 4, "more")
 }
 
+func TestMirrorIsLeftToItsOwnPod(t *testing.T) {
+	cfg := newLinuxMachine(t)
+	cfg.Pod = "one"
+	other := *cfg
+	other.Pod, other.Places = "other", cfg.Places[1:]
+	first := startMember(t, cfg)
+	first.crash()
+	moveIn(t, &other).requireEntries(t, 0)
+	nextContainer(t, cfg, first).requireEntries(t, 1)
+}
+
 func TestMemberNeedsNoSharedMemory(t *testing.T) {
 	cfg := newLinuxMachine(t)
 	must(t, os.WriteFile(cfg.Memory, nil, 0o600))

@@ -16,6 +16,9 @@ import (
 // directory first drops the mirror. Whoever restores the mirror first leaves this empty file in its place.
 const mirrorRestored = "restored"
 
+// mirrorPod is a file with the Machine.Pod of a mirror's process.
+const mirrorPod = "pod"
+
 // dropDeadMirror reports whether the mirror has been restored, so that its original is outdated.
 func dropDeadMirror(dir string) (wasRestored bool, _ error) {
 	if dir == "" || checkPlace(filepath.Dir(dir)) != nil {
@@ -35,6 +38,9 @@ func dropDeadMirror(dir string) (wasRestored bool, _ error) {
 
 // adoptMirror returns nil if the mirror is in use, or of no use.
 func (cfg *ScratchConfig) adoptMirror(dir string) *Scratch {
+	if pod, _ := readWhole(filepath.Join(dir, mirrorPod)); string(pod) != cfg.Pod {
+		return nil
+	}
 	c := claimDead(dir)
 	if c == nil {
 		return nil

@@ -30,13 +30,15 @@ type Machine struct {
 	Memory string
 	// Boot changes whenever the page cache is lost. If it is "", all writes are synced, and none is mirrored.
 	Boot string
+	// Pod is the same for the containers of one pod. It tells apart others that share Memory and a host name.
+	Pod string
 }
 
 // ThisMachine prefers the user's cache, because many systems empty their temporary directory at boot.
 // But a pod's restarted container keeps only its volumes.
 func ThisMachine() Machine {
 	own := fmt.Sprint("raftlock-", max(os.Getuid(), 0))
-	m := Machine{Places: []string{filepath.Join(os.TempDir(), own)}, Boot: bootID()}
+	m := Machine{Places: []string{filepath.Join(os.TempDir(), own)}, Boot: bootID(), Pod: networkID()}
 	if m.Boot != "" {
 		m.Memory = filepath.Join("/dev/shm", own)
 	}

@@ -39,8 +39,9 @@ func (s *Scratch) OpenInstanceDir() (*ScratchDir, error) {
 	d := &ScratchDir{InstanceDir: dir, scratch: s}
 	d.alone.Store(s.synced)
 	d.mirror = mirror{
-		dir: s.mirrorDir(), header: mirrorHeader{Format: mirrorFormat, Boot: s.machine.Boot, Original: Absolute(s.dir)},
-		log: cmp.Or(s.store.Logger, slog.New(slog.DiscardHandler)),
+		dir: s.mirrorDir(), pod: s.machine.Pod,
+		header: mirrorHeader{Format: mirrorFormat, Boot: s.machine.Boot, Original: Absolute(s.dir)},
+		log:    cmp.Or(s.store.Logger, slog.New(slog.DiscardHandler)),
 	}
 	return d, nil
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 
-// maxInstanceConns bounds the connections of other instances. Each has three to the leader.
-const maxInstanceConns = 2048
+// maxInstanceConns bounds the connections of other instances. Each has four to the leader.
+const maxInstanceConns = 2752
 
 // joined is the core of an instance with Join.
 type joined struct{ *instance.Instance }

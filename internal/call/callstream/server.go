@@ -51,6 +51,14 @@ type Member interface {
 	IsOverloaded() bool
 }
 
+// ServerWire carries the messages of one stream, as pb.Calls_OpenServer does. Recv returns io.EOF only if
+// the client still reads. When Serve has returned, the context must end, and the other methods must return.
+type ServerWire interface {
+	Context() context.Context
+	Send(*pb.Replies) error
+	Recv() (*pb.Requests, error)
+}
+
 // Server is the member's end of all streams.
 type Server struct {
 	Clock  clock.Clock
@@ -71,7 +79,7 @@ type Server struct {
 type session struct {
 	server  *Server
 	conn    *load
-	wire    pb.Calls_OpenServer
+	wire    ServerWire
 	handler Handler
 	base    context.Context // has the values of the stream, and does not end
 	wake    chan struct{}   // there is something to send
@@ -110,7 +118,7 @@ type violation struct{ error }
 
 // Serve serves a stream until it breaks, leave is closed, or the client closes its side. In the last
 // two cases it ends the waits, declines new calls, and returns when the other calls have their replies.
-func (s *Server) Serve(wire pb.Calls_OpenServer, handler Handler, leave <-chan struct{}) error {
+func (s *Server) Serve(wire ServerWire, handler Handler, leave <-chan struct{}) error {
 	conn, disconnect := s.connect(wire.Context())
 	defer disconnect()
 	x := &session{

@@ -27,6 +27,7 @@ const (
 // Stream is the client's end of a stream. All methods may be called concurrently.
 type Stream struct {
 	heard   func(*pb.Replies) error
+	stop    func()
 	wake    chan struct{} // there is something to send
 	pacer   pacer
 	greeted chan struct{}
@@ -37,7 +38,6 @@ type Stream struct {
 	mu struct {
 		sync.Mutex
 		version uint32 // of the member
-		stop    func() // ends the stream; nil until it is greeted
 		out     outbox
 		batch   *batch // the calls in out
 		slots   [2][]slot
@@ -86,17 +86,34 @@ type Call struct {
 	sweeps uint64 // of the stream, when the call began
 }
 
+// ClientWire carries the messages of a Stream. One goroutine sends while another receives.
+type ClientWire interface {
+	Send(*pb.Requests) error
+	Recv() (*pb.Replies, error)
+}
+
+// Bypass opens a wire to the member that does not go through gRPC's connection, and ends with ctx.
+// It returns nil if there is none.
+type Bypass func(ctx context.Context) ClientWire
+
 // Open opens a stream in the background. The stream ends with ctx, or with the connection.
-// heard is called for each message of the member. If it returns an error, the replies in
-// that message are dropped, and the stream ends.
-func Open(ctx context.Context, conn grpc.ClientConnInterface, heard func(*pb.Replies) error) *Stream {
+// bypass may be nil. heard is called for each message of the member. If it returns an error, the
+// replies in that message are dropped, and the stream ends.
+func Open(ctx context.Context, conn grpc.ClientConnInterface, bypass Bypass, heard func(*pb.Replies) error) *Stream {
 	s := &Stream{heard: heard, wake: make(chan struct{}, 1), greeted: make(chan struct{}), done: make(chan struct{})}
 	s.mu.batch, s.pacer.calm = new(batch), make(chan struct{}, 1)
+	ctx, s.stop = context.WithCancel(ctx)
 	go func() {
 		defer close(s.done)
-		s.run(ctx, conn)
+		s.run(ctx, conn, bypass)
 	}()
 	return s
+}
+
+// Close breaks the stream, and waits for its goroutines.
+func (s *Stream) Close() {
+	s.stop()
+	<-s.done
 }
 
 // Done is closed when the stream and its goroutines have ended.

@@ -18,15 +18,14 @@ import (
 // The goroutines of a Stream: one writes, one reads, and one watches the connection.
 
 // run opens the stream, and reads from it until it ends.
-func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
-	ctx, stop := context.WithCancel(ctx)
+func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface, bypass Bypass) {
 	var others sync.WaitGroup
 	defer others.Wait()
-	defer stop()
+	defer s.stop()
 	if cc, ok := conn.(*grpc.ClientConn); ok { // a GOAWAY can come with the greeting
 		others.Go(func() { s.watch(ctx, cc) })
 	}
-	wire, err := pb.NewCallsClient(conn).Open(ctx)
+	wire, err := openWire(ctx, conn, bypass)
 	if err != nil {
 		return // the calls go the other way, and tell what is wrong
 	}
@@ -36,7 +35,7 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 	}
 	s.mu.Lock()
 	s.open.Store(true)
-	s.mu.version, s.mu.sweeping, s.mu.stop = hello.GetVersion(), true, stop
+	s.mu.version, s.mu.sweeping = hello.GetVersion(), true
 	s.mu.sweeper = time.AfterFunc(Briefly/2, s.sweep)
 	close(s.greeted)
 	s.mu.Unlock()
@@ -46,6 +45,15 @@ func (s *Stream) run(ctx context.Context, conn grpc.ClientConnInterface) {
 		}
 	})
 	s.end(s.read(wire))
+}
+
+func openWire(ctx context.Context, conn grpc.ClientConnInterface, bypass Bypass) (ClientWire, error) {
+	if bypass != nil {
+		if wire := bypass(ctx); wire != nil {
+			return wire, nil
+		}
+	}
+	return pb.NewCallsClient(conn).Open(ctx)
 }
 
 // watch shuts the stream when gRPC gives up its connection. After a GOAWAY, the stream stays on
@@ -79,12 +87,12 @@ func (s *Stream) stopIfSpent() {
 	spent := true
 	s.eachCall(func(*Call) { spent = false })
 	if spent {
-		s.mu.stop()
+		s.stop()
 	}
 }
 
 // write sends what the callers queue. They never send themselves: that can block.
-func (s *Stream) write(ctx context.Context, wire pb.Calls_OpenClient) error {
+func (s *Stream) write(ctx context.Context, wire ClientWire) error {
 	var sent counter
 	for {
 		select {
@@ -118,7 +126,7 @@ func (s *Stream) takeBatch() (frames [][]byte, taken *batch) {
 }
 
 // read hands out replies. It returns nil after the member's last message.
-func (s *Stream) read(wire pb.Calls_OpenClient) error {
+func (s *Stream) read(wire ClientWire) error {
 	var replies []Reply
 	var calls []*Call
 	received := counter(1) // the greeting

@@ -64,10 +64,10 @@ func (e *endpoint) close() {
 	}
 	closing.Wait()
 	if s := e.stream.Load(); s != nil {
-		<-s.Done()
+		s.Close()
 	}
 	for _, s := range e.earlier {
-		<-s.Done()
+		s.Close()
 	}
 }
 

@@ -6,6 +6,7 @@ import "context"
 type Steering interface {
 	SetEndpoints(addrs []string)
 	SetLocal(member Local)
+	SetBypass(bypass Bypass)
 	SetLookup(lookup func(ctx context.Context, host string) ([]string, error))
 	ClusterID() string
 }

@@ -2,10 +2,12 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/join/tunnel"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
@@ -17,7 +19,7 @@ func (in *Instance) openTunnels() (*tunnel.Tunnels, error) {
 			Shared: in.cfg.Shared, Backend: seatBackend{in: in}, Cluster: in.ClusterID, Leader: in.tunnelLeader,
 			Logger: in.log, Gate: guard.NewGate(nil, in.cfg.Audit),
 		},
-		Address: in.address, Dial: in.dialTunnel, IsLeader: in.isLeader, Direct: in.callNode,
+		Address: in.address, Dial: in.dialTunnel, DialCalls: in.dialCalls, IsLeader: in.isLeader, Direct: in.callNode,
 		DialOptions: in.cfg.DialOptions, Stream: in.cfg.Stream,
 		RequestTimeout: in.cfg.Node.RequestTimeout, DefaultTTL: in.cfg.Node.Limits.DefaultTTL,
 	})
@@ -62,6 +64,32 @@ func (in *Instance) dialTunnel(ctx context.Context, addr string) (raftlock.PeerS
 		return nil, err
 	}
 	return s, nil
+}
+
+func (in *Instance) dialCalls(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	question := in.message()
+	question.Calls = protocol.CallsVersion
+	c, answer, err := in.dial(ctx, addr, question)
+	if err != nil {
+		return nil, err
+	}
+	if answer.Calls != question.Calls {
+		return nil, errors.Join(protocol.ErrOlderBuild, c.Close())
+	}
+	return c.PeerStream, nil
+}
+
+// carry serves the rest of a stream if its question has asked for that, and reports whether it has.
+func (in *Instance) carry(s raftlock.PeerStream, question *protocol.Message) bool {
+	switch {
+	case question.Calls == protocol.CallsVersion:
+		in.tunnels.ServeCalls(s, question.From.Address)
+	case question.Tunnel:
+		in.tunnels.Carry(s, question.From.Address)
+	default:
+		return false
+	}
+	return true
 }
 
 // tunnelEnds are the voters. The leader comes first, because the client learns who leads only from

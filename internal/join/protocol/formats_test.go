@@ -51,3 +51,11 @@ func TestDialbacksAndDrainsAreReadAndWritten(t *testing.T) {
 		t.Errorf("it reads %+v and %+v", m.From, m.View)
 	}
 }
+
+func TestQuestionForCallsIsReadAndWritten(t *testing.T) {
+	var m Message
+	released.RoundTrip(t, "testdata/calls-version1.json", &m)
+	if m.Calls != CallsVersion {
+		t.Errorf("it reads version %d", m.Calls)
+	}
+}

@@ -20,9 +20,9 @@ type Config struct {
 	Service lockservice.Config
 	// Address is the instance's present peer address.
 	Address func() string
-	// Dial opens a stream whose other end calls Carry.
-	Dial     func(ctx context.Context, addr string) (raftlock.PeerStream, error)
-	IsLeader func() bool
+	// Dial opens a stream whose other end calls Carry. That of DialCalls calls ServeCalls.
+	Dial, DialCalls func(ctx context.Context, addr string) (raftlock.PeerStream, error)
+	IsLeader        func() bool
 	// Direct is nodebackend.Backend.Direct of the instance's node.
 	Direct func(context.Context, *callstream.Request) (callstream.Reply, error)
 
@@ -45,6 +45,8 @@ type Tunnels struct {
 	conns    chan net.Conn
 	open     context.Context
 	stop     context.CancelFunc
+
+	serveCalls func(callstream.ServerWire) error
 }
 
 // Open makes the client and the server. The caller runs Serve.
@@ -54,11 +56,14 @@ func Open(cfg Config) (_ *Tunnels, err error) {
 		return nil, err
 	}
 	t.steering = grpcclient.SteeringOf(t.locks)
+	if len(cfg.DialOptions) == 0 { // their interceptors and credentials need gRPC
+		t.steering.SetBypass(t.dialCalls)
+	}
 	t.open, t.stop = context.WithCancel(context.Background())
 	cfg.Service.Tunnel = true
 	t.service = lockservice.New(cfg.Service)
 	t.server = lockservice.NewServer(t.service, nil)
-	t.service.RegisterStream(t.server)
+	t.serveCalls = t.service.RegisterStream(t.server)
 	return t, nil
 }
 

@@ -22,8 +22,8 @@ import (
 
 // RegisterStream registers pb.Calls, the stream for Acquire, Release, Renew and withdrawals. The server's
 // unary interceptors do not see these calls. The gate does. Drain the service before
-// GracefulStop, which waits for streams.
-func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
+// GracefulStop, which waits for streams. The result serves a stream that has come another way.
+func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) (serve func(callstream.ServerWire) error) {
 	f := &streams{service: s, server: callstream.Server{Clock: s.clock, Member: s.cfg.Backend}}
 	f.server.CountCalls = func(stream context.Context, n int64) bool { return connlimit.Of(stream).CountCalls(n) }
 	name := pb.RaftLock_ServiceDesc.ServiceName
@@ -34,6 +34,7 @@ func (s *Service) RegisterStream(registrar grpc.ServiceRegistrar) {
 		callstream.Withdraw: {pb.RaftLock_CancelWait_FullMethodName, s.counter(name, "CancelWait")},
 	}
 	pb.RegisterCallsServer(registrar, f)
+	return f.serve
 }
 
 // streamMethod is the unary method that a call on the stream is checked and counted as.
@@ -50,8 +51,11 @@ type streams struct {
 	methods [callstream.Withdraw + 1]streamMethod // by kind
 }
 
-// Open serves one stream. The cluster is checked once: a member's id never changes.
-func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
+// Open implements pb.CallsServer.
+func (f *streams) Open(wire pb.Calls_OpenServer) error { return f.serve(wire) }
+
+// serve serves one stream. The cluster is checked once: a member's id never changes.
+func (f *streams) serve(wire callstream.ServerWire) (err error) {
 	s, ctx := f.service, wire.Context()
 	defer s.catch(&err)
 	admitted, _, err := s.admit(ctx, pb.Calls_Open_FullMethodName, nil)
@@ -71,13 +75,13 @@ func (f *streams) Open(wire pb.Calls_OpenServer) (err error) {
 // recovering turns a panic of the host's interceptors into an error. A stream is read and
 // written on goroutines of its own, so no handler of gRPC is above them.
 type recovering struct {
-	pb.Calls_OpenServer
+	callstream.ServerWire
 	service *Service
 }
 
 func (r recovering) Recv() (_ *pb.Requests, err error) {
 	defer r.service.catch(&err)
-	requests, err := r.Calls_OpenServer.Recv()
+	requests, err := r.ServerWire.Recv()
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +90,7 @@ func (r recovering) Recv() (_ *pb.Requests, err error) {
 
 func (r recovering) Send(replies *pb.Replies) (err error) {
 	defer r.service.catch(&err)
-	return r.Calls_OpenServer.Send(replies)
+	return r.ServerWire.Send(replies)
 }
 
 // streamCalls makes the calls of one stream. Each takes the steps of a unary call.

@@ -31,12 +31,14 @@ type batch struct {
 type pacer struct {
 	usual atomic.Int64  // how long the latest large batch took; 0 after a miss
 	calm  chan struct{} // the callers of a large batch are back
+	away  atomic.Int64  // the callers of all batches that are not back yet
 
 	last *batch // belongs to the writer; nil if it was small
 }
 
 // back notes that a caller has its reply, or has left.
 func (p *pacer) back(b *batch) {
+	p.away.Add(-1)
 	if b.missing.Add(-1) != 0 {
 		return
 	}

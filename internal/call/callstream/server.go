@@ -375,9 +375,18 @@ func (x *session) write() error {
 		case <-x.wire.Context().Done():
 			return x.wire.Context().Err()
 		}
-		runqueue.Gather(1, x.queued)
+		if x.expectsReplies() {
+			runqueue.Gather(1, x.queued)
+		}
 		next = x.takeReplies()
 	}
+}
+
+// expectsReplies reports whether a call is under way, whose reply could share the next message.
+func (x *session) expectsReplies() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return len(x.mu.busy) > 0
 }
 
 func (x *session) queued() int {

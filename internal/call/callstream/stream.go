@@ -153,6 +153,7 @@ func (s *Stream) Start(req *Request) *Call {
 	}
 	req.tag, c.batch, c.sweeps = c.tag, s.mu.batch, s.mu.sweeps
 	c.batch.missing.Add(1)
+	s.pacer.away.Add(1)
 	if req.Kind == Acquire {
 		c.batch.asker = cmp.Or(req.Asker, c.batch.asker)
 	}

@@ -101,7 +101,9 @@ func (s *Stream) write(ctx context.Context, wire ClientWire) error {
 			return nil
 		}
 		s.pacer.wait()
-		runqueue.Gather(1, s.queuedBytes)
+		if s.pacer.away.Load() > 1 { // a lone caller has nobody to wait for, and each yield wakes a thread
+			runqueue.Gather(1, s.queuedBytes)
+		}
 		frames, taken := s.takeBatch()
 		s.pacer.sends(taken)
 		for _, items := range frames {

@@ -59,6 +59,8 @@ func (l *Loop) Await(ctx context.Context, c *replica.Call) (*failure.Failure, er
 		return f, err
 	}
 	l.life.Clock.Await(ctx.Done()) // what comes to a paused process arrives when it goes on
+	l.callers.Add(1)
+	defer l.callers.Add(-1)
 	if !l.inbox.call(c) {
 		return failure.MemberGone, nil
 	}

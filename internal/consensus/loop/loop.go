@@ -57,6 +57,8 @@ type Loop struct {
 	life  *lifetime.Lifetime
 	inbox *inbox
 	calls callPool
+	// callers counts the goroutines in Await, also those that were answered and do not run yet.
+	callers atomic.Int64
 
 	running  chan struct{} // closed when run has begun
 	ready    chan struct{} // closed when the member can serve
@@ -200,7 +202,8 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 	var in arrivals
 	for {
 		clock.Await(ctx.Done())
-		if !r.Idle() || l.inbox.waiting() > 0 {
+		hasWork := !r.Idle() || l.inbox.waiting() > 0
+		if hasWork && l.callers.Load() != 1 { // a lone caller has nobody to wait for, and each yield wakes a thread
 			l.inbox.gather()
 		}
 		var now time.Time

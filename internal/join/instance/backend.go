@@ -74,6 +74,8 @@ type seatBackend struct {
 
 func atNode[R any](s seatBackend, op string, call func(backend.Backend) (*R, error)) (*R, error) {
 	switch seat := s.in.currentSeat(); {
+	case seat.serves() && s.servesInstances():
+		return call(seat.attempts)
 	case seat.serves():
 		return call(seat.locks)
 	case s.forwards():
@@ -81,6 +83,8 @@ func atNode[R any](s seatBackend, op string, call func(backend.Backend) (*R, err
 	}
 	return new(R), s.in.NoMember(op)
 }
+
+func (s seatBackend) servesInstances() bool { return s.proxy == nil }
 
 // forwards reports whether calls go to the proxy while there is no node.
 func (s seatBackend) forwards() bool {

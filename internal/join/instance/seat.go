@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/protocol"
@@ -17,10 +18,11 @@ import (
 // seat is a node, from its start until its removal.
 type seat struct {
 	*nodeTransport
-	node    *raftlock.Node
-	locks   *nodebackend.Backend
-	resumed bool   // it was on the disk at the start
-	number  uint64 // counts the seats of this instance, from 1
+	node     *raftlock.Node
+	locks    *nodebackend.Backend
+	attempts *nodebackend.Backend // locks for the clients of instances: they retry, so it does not
+	resumed  bool                 // it was on the disk at the start
+	number   uint64               // counts the seats of this instance, from 1
 }
 
 // serves reports whether calls can go to the node. s may be nil.
@@ -51,6 +53,8 @@ func (in *Instance) openSeat(others []autopilot.Seat, resumed bool) (err error) 
 	}
 	s.locks = nodebackend.BackendOf(s.node.Client())
 	s.locks.SetRetryPolicy(in.currentState().policy)
+	s.attempts = nodebackend.BackendOf(s.node.Client())
+	s.attempts.SetRetryPolicy(client.RetryPolicy{})
 	in.update(func(k *knowledge) { k.seat, k.Cluster = s, cmp.Or(k.Cluster, s.identity().ClusterID) })
 	return nil
 }

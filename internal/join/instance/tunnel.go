@@ -49,7 +49,7 @@ func (in *Instance) callNode(ctx context.Context, req *callstream.Request) (call
 	if !seat.serves() {
 		return callstream.Reply{}, in.NoMember("") // a reply does not name the operation
 	}
-	reply, err := seat.locks.Direct(ctx, req)
+	reply, err := seat.attempts.Direct(ctx, req)
 	if err == nil && req.Kind == callstream.Renew {
 		in.warnOfLongTTL(req.LockID, req.TTL)
 	}

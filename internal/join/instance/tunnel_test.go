@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
+	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +16,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -51,7 +55,7 @@ func (s *tappedStream) Send(frame []byte) error {
 	return s.PeerStream.Send(frame)
 }
 
-// startTapped adds a non-member to a new cluster. It has made its first call.
+// startTapped adds a non-member to a new cluster. It has made calls at the leader.
 func (s *site) startTapped(tap *callTap, options ...grpc.DialOption) (leader, in *Instance) {
 	leader, _ = s.withClients()
 	in = s.start("d", func(cfg *Config) {
@@ -59,8 +63,10 @@ func (s *site) startTapped(tap *callTap, options ...grpc.DialOption) (leader, in
 		cfg.DialOptions, cfg.Stream = options, client.StreamOn
 	})
 	<-in.Ready()
-	s.hold(in, "first")
-	synctest.Wait()
+	for _, lock := range []string{"first", "second"} { // the first may go to a follower, if that connects sooner
+		s.hold(in, lock)
+		synctest.Wait()
+	}
 	return leader, in
 }
 
@@ -144,6 +150,37 @@ func TestStreamOfCallsOfVersion1(t *testing.T) {
 			if err := proto.Unmarshal(frame, &got); err != nil || got.Cluster != leader.ClusterID() || string(got.Items) != items {
 				t.Errorf("got %v (%v), want the items %q", &got, err, items)
 			}
+		}
+	})
+}
+
+// Other programs may not retry, so a member does it for them, once.
+func TestMemberLeavesTheRetriesToTheClientOfAnInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		all := leaderFirst(s.found("a", "b", "c"))
+		time.Sleep(10 * time.Second)
+		follower := all[1]
+		s.cutOff(all[0], all[1:]...)
+		acquire := func(at backend.Backend, lock string) error {
+			_, err := at.Acquire(t.Context(), backend.Caller{}, &client.AcquireRequest{LockID: lock, ClientID: "holder", RequestID: "1", TTL: time.Minute})
+			return err
+		}
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		calls.Go(func() {
+			if err := acquire(follower.Backend(), "a"); err != nil {
+				t.Errorf("the call of another program: %v", err)
+			}
+		})
+		calls.Go(func() {
+			if err := acquire(seatBackend{in: follower}, "b"); !errors.Is(err, client.ErrOutcomeUnknown) {
+				t.Errorf("the call of another instance: %v", err)
+			}
+		})
+		_, err := follower.callNode(t.Context(), &callstream.Request{Kind: callstream.Acquire, LockID: "c", ClientID: "holder", RequestID: "1", TTL: time.Minute})
+		if !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("the call of its host: %v", err)
 		}
 	})
 }

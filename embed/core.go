@@ -34,8 +34,9 @@ type core interface {
 	Err() error
 	// Leave waits for a successor, where the mode has one. The core serves until Close.
 	Leave()
-	// AwaitDrains serves the other closing instances, if this is their last voter. See instance.Instance.
-	AwaitDrains(patient bool)
+	// Drain is Leave for a shutdown. AwaitDrains serves the other closing instances, if this is their last voter.
+	Drain()
+	AwaitDrains()
 	Close() error
 }
 

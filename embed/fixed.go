@@ -56,7 +56,8 @@ func (f fixed) Node() *raftlock.Node       { return f.node }
 func (f fixed) Backend() backend.Backend   { return nodebackend.BackendOf(f.Client()) }
 func (f fixed) notReady(ended error) error { return explainByHealth(f.Backend(), ended) }
 func (fixed) listens() bool                { return true }
-func (fixed) AwaitDrains(bool)             {}
+func (fixed) Drain()                       {}
+func (fixed) AwaitDrains()                 {}
 func (fixed) Leave()                       {}
 
 func (f fixed) httpBackend() (backend.Backend, func() (string, string)) { return f.Backend(), f.Leader }

@@ -202,8 +202,8 @@ func (m *Member) Leave() { m.core.Leave() }
 // [client.Lead] or a mutex.Set whose context is done. A Set also releases the idle locks that it
 // keeps. Other instances can then acquire those locks immediately.
 //
-// If all instances stop together, the last voter then serves until the others have come this far, too,
-// or until LeaveTimeout has passed since Leave.
+// If all instances stop together, the last voter then serves until the others have come this far, too.
+// Unless they use [Run], it waits for each only until LeaveTimeout has passed since its Leave.
 //
 // Next, the member reports itself as unhealthy, and rejects new remote calls. It redirects waiting
 // callers to another member, where they keep their queue positions, and lets other calls finish.
@@ -212,15 +212,12 @@ func (m *Member) Leave() { m.core.Leave() }
 //
 // Close does not release locks that are still in use; they expire with their TTL. It is safe to
 // call Close more than once.
-func (m *Member) Close() error { return m.shutDown(false) }
-
-// shutDown is Close. If it is patient, the last voter waits for the other instances beyond LeaveTimeout.
-func (m *Member) shutDown(patient bool) error {
+func (m *Member) Close() error {
 	m.closing.Do(func() {
 		m.running.Store(false)
 		m.core.Leave()
 		callctx.AwaitReleases(m.Client(), m.Done())
-		m.core.AwaitDrains(patient)
+		m.core.AwaitDrains()
 		go func() {
 			defer close(m.closed)
 			m.err = m.close()

@@ -199,7 +199,8 @@ func (*nonMember) Node() *raftlock.Node       { return nil }
 func (*nonMember) ClusterID() string          { return "" }
 func (*nonMember) Leader() (string, string)   { return anyLeader() }
 func (*nonMember) listens() bool              { return false }
-func (*nonMember) AwaitDrains(bool)           {}
+func (*nonMember) Drain()                     {}
+func (*nonMember) AwaitDrains()               {}
 func (*nonMember) Leave()                     {}
 
 func (*nonMember) Metrics(context.Context) metrics.Member { return metrics.Member{Client: true} }

@@ -47,14 +47,14 @@ func Run(ctx context.Context, cfg Config, fn func(ctx context.Context, member *M
 	watcher.Go(func() {
 		select {
 		case <-working.Done():
-			m.Leave()
+			m.core.Drain()
 		case <-m.Done():
 			stop(m.Err())
 		}
 	})
 	defer func() { // also after a panic
 		stop(nil)
-		err = errors.Join(err, m.Err(), m.shutDown(true))
+		err = errors.Join(err, m.Err(), m.Close())
 		watcher.Wait()
 	}()
 

@@ -87,7 +87,7 @@ func (i *Instance) close() error {
 	}
 	i.core.Leave()
 	callctx.AwaitReleases(i.core.Client(), i.core.Done())
-	i.core.AwaitDrains(true)
+	i.core.AwaitDrains()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = i.port.service.Drain(ctx) // the node fails the calls that are late

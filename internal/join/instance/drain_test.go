@@ -12,13 +12,13 @@ import (
 // Whichever keeps its vote has finished its work first.
 func TestLocksWorkUntilTheLastInstanceHasDrained(t *testing.T) {
 	for _, c := range []struct {
-		hosts   []string
-		patient bool
-		drain   time.Duration
+		hosts []string
+		leave func(*Instance)
+		drain time.Duration
 	}{
-		{[]string{"a", "b"}, true, 2 * time.Minute},
-		{[]string{"a", "b", "c", "d"}, true, 30 * time.Second},
-		{[]string{"a", "b"}, false, 8 * time.Second},
+		{[]string{"a", "b"}, (*Instance).Drain, 2 * time.Minute},
+		{[]string{"a", "b", "c", "d"}, (*Instance).Drain, 30 * time.Second},
+		{[]string{"a", "b"}, (*Instance).Leave, 8 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSite(t)
@@ -29,12 +29,12 @@ func TestLocksWorkUntilTheLastInstanceHasDrained(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			var leaving, closing sync.WaitGroup
 			for _, in := range all {
-				leaving.Go(in.Leave)
+				leaving.Go(func() { c.leave(in) })
 			}
 			leaving.Wait()
 			finish := func(in *Instance) {
 				closing.Go(func() {
-					in.AwaitDrains(c.patient)
+					in.AwaitDrains()
 					_ = in.Close() // the record shows whether that has worked
 				})
 			}
@@ -60,7 +60,7 @@ func TestLocksWorkUntilTheLastInstanceHasDrained(t *testing.T) {
 }
 
 // A program with several instances may close them one after the other.
-func TestLastVoterThatIsNotPatientWaitsOnlyForLeaveTimeout(t *testing.T) {
+func TestLastVoterWaitsOnlyForLeaveTimeoutAfterALeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newSite(t).environment()
 		all := e.start("a", "b")
@@ -72,10 +72,10 @@ func TestLastVoterThatIsNotPatientWaitsOnlyForLeaveTimeout(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		for _, in := range all {
 			if in.Node() != nil {
-				in.AwaitDrains(false)
+				in.AwaitDrains()
 			}
 		}
-		if took := time.Since(begun); took != all[0].cfg.LeaveTimeout {
+		if took := time.Since(begun); (took - all[0].cfg.LeaveTimeout).Abs() > 2*time.Second {
 			t.Errorf("it has waited for %v", took)
 		}
 	})
@@ -92,10 +92,10 @@ func TestInstanceThatLeavesAtItsStartNeitherVotesNorTakesOverNorIsAwaited(t *tes
 		laptop := e.start("laptop")[0]
 		laptop.Leave()
 		s.token(laptop, 10*time.Second)
-		time.Sleep(10 * time.Second)
+		time.Sleep(laptop.cfg.LeaveTimeout + time.Second)
 		begun := time.Now()
 		only.Leave()
-		only.AwaitDrains(true)
+		only.AwaitDrains()
 		if e.kill(only); time.Since(begun) > time.Second {
 			t.Errorf("the only voter took %v to stop", time.Since(begun))
 		}

@@ -15,7 +15,7 @@ type knowledge struct {
 	inbound       *nodeTransport     // of the seat, from before its node runs
 	policy        client.RetryPolicy // for the client of each seat
 	closing       bool
-	drains        bool      // see AwaitDrains
+	drain         drain
 	resignsAt     time.Time // see resigns
 	view          protocol.View
 	viewAt        time.Time

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/census"
 )
@@ -21,8 +20,7 @@ func (in *Instance) Leave() {
 	in.leaving.Do(func() {
 		in.leftAt = time.Now()
 		in.update(func(k *knowledge) {
-			// One that leaves at its start only wants no vote, and may run for long. Nobody should wait for it.
-			k.closing, k.drains = true, chans.IsClosed(in.ready)
+			k.closing, k.drain.until = true, in.leftAt.Add(in.cfg.LeaveTimeout)
 			if in.cfg.Ephemeral {
 				k.resignsAt = in.leftAt.Add(in.cfg.resignAfter)
 			}

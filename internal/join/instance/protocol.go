@@ -40,7 +40,7 @@ func (in *Instance) report(k *knowledge) *census.Report {
 	r := &census.Report{
 		ID: k.ID, Name: k.Name, Address: k.Address, Zone: in.cfg.Zone, Closing: k.closing, Ephemeral: in.cfg.Ephemeral, Resigns: k.resigns(),
 		KnowsCluster: k.KnowsCluster, Cluster: k.Cluster, Promise: k.Promise, AutoPause: in.cfg.InitPause, Protocol: census.Protocol,
-		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: in.cannotTakeSeat(k), Drains: k.drains,
+		ClientAddress: k.clientAddress, HeardOf: k.HeardOf, Blocked: in.cannotTakeSeat(k), Drains: k.drain.goesOn(),
 		Arbiter: k.Arbiter, ArbiterFails: k.arbiter.unreadable, Generation: in.ownGeneration(k),
 	}
 	if in.cfg.Arbiter != nil {

@@ -80,7 +80,7 @@ func (in *Instance) mayCloseAlone(ctx context.Context) bool {
 	}
 	// A voter that was just removed must hear of that, or it would wait for its own timeout.
 	isWorthWaitingFor := func(c contacts.Contact) bool {
-		maySucceed := !c.Closing && !in.dialbacks.Of(&c.Report).IsUndialable()
+		maySucceed := !c.Closing && in.dialbacks.Of(&c.Report).Failures == 0
 		return c.Node != 0 || maySucceed
 	}
 	if len(k.view.Seats) != 1 || slices.ContainsFunc(in.contacts(), isWorthWaitingFor) {

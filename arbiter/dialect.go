@@ -69,8 +69,8 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 	}
 	load := func(identity string) string { return `SELECT ` + readOnly + ` AS r, ` + identity + row + name }
 	s.table, s.version = table, `SELECT version FROM `+table+` WHERE name = `+name
-	s.load = load(`NULL AS p, NULL AS t`)
-	for _, columns := range identityColumns(dialect) {
+	s.load = load(`NULL AS p, NULL AS t, NULL AS s`)
+	for _, columns := range identityColumns(dialect, table) {
 		s.loadWithPrimary = append(s.loadWithPrimary, load(columns))
 	}
 	return s, nil

@@ -12,28 +12,32 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// identityColumns returns the ways to ask a server for its identity and its time in microseconds,
-// the best first. They are columns of the read, because a pooler may send another statement to another
+// identityColumns returns the ways to ask a server for its identity, and for its time and its start in
+// microseconds, the best first. They are columns of the read, because a pooler may send another statement to another
 // server. The server builds the text, so it does not depend on the driver or on a session's settings.
 //
 // A server that does not sync its commits can lose some in a crash, so its start time is part of its
-// identity. The same goes for one that cannot tell a restart from a failover.
-func identityColumns(dialect fence.Dialect) []string {
+// identity. The same goes for one that cannot tell a restart from a failover. In PostgreSQL, the identity
+// also has the table's own ID, which changes when a dump is restored over it.
+func identityColumns(dialect fence.Dialect, table string) []string {
 	switch dialect {
 	case fence.PostgreSQL:
 		const (
-			clock   = `, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint AS t`
-			started = `(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint::text`
+			started = `(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`
+			clock   = `, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint AS t, `
 			// The timeline in the control file lags behind a promotion.
 			timeline = `(pg_control_system()).system_identifier::text || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8)`
 		)
+		rest := ` || '/' || pg_typeof(NULL::` + table + `)::oid::text AS p` + clock + started + ` AS s`
 		return []string{
-			timeline + ` || CASE current_setting('fsync') WHEN 'on' THEN '' ELSE '/' || ` + started + ` END AS p` + clock,
-			started + ` AS p` + clock,
-			`NULL AS p` + clock,
+			timeline + ` || CASE current_setting('fsync') WHEN 'on' THEN '' ELSE '/' || ` + started + `::text END` + rest,
+			started + `::text` + rest,
+			`NULL AS p` + clock + `NULL AS s`,
 		}
 	case fence.MySQL:
-		const clock = `, unix_timestamp() * 1000000 AS t`
+		clocks := func(started string) string {
+			return `, unix_timestamp() * 1000000 AS t, ` + started + ` * 1000000 AS s`
+		}
 		// Recovery rolls back a commit that the binary log has lost.
 		const syncs = `@@innodb_flush_log_at_trx_commit = 1 AND (@@sync_binlog = 1 OR NOT @@log_bin)`
 		// Both terms count from the start of the statement, so the difference is exact.
@@ -41,14 +45,14 @@ func identityColumns(dialect fence.Dialect) []string {
 			return `(SELECT unix_timestamp() - CAST(variable_value AS SIGNED) FROM ` + schema + `.global_status WHERE variable_name = 'Uptime')`
 		}
 		server := func(id, started string) string {
-			return `concat(` + id + `, '/', @@server_id, '/', IF(` + syncs + `, 0, ` + started + `)) AS p` + clock
+			return `concat(` + id + `, '/', @@server_id, '/', IF(` + syncs + `, 0, ` + started + `)) AS p` + clocks(started)
 		}
 		return []string{
 			server(`@@server_uuid`, started("performance_schema")), // MySQL
 			server(`@@server_uid`, started("information_schema")),  // MariaDB: a hash of the MAC address and the port
 			server(`@@server_uuid`, `NULL`),
-			`concat(@@hostname, '/', @@server_id, '/', ` + started("information_schema") + `) AS p` + clock,
-			`NULL AS p` + clock,
+			`concat(@@hostname, '/', @@server_id, '/', ` + started("information_schema") + `) AS p` + clocks(started("information_schema")),
+			`NULL AS p` + clocks(`NULL`),
 		}
 	}
 	return nil
@@ -64,12 +68,12 @@ type row struct {
 // readRow returns errReadOnly if the server is a replica.
 func (s *statements) readRow(ctx context.Context, conn *sql.Conn, statement, name string) (row, error) {
 	var (
-		r        row
-		readOnly bool
-		identity sql.NullString
-		micros   sql.NullInt64
+		r            row
+		readOnly     bool
+		identity     sql.NullString
+		now, started sql.NullInt64
 	)
-	err := s.queryRow(ctx, conn, statement, name).Scan(&readOnly, &identity, &micros, &r.version, &r.record)
+	err := s.queryRow(ctx, conn, statement, name).Scan(&readOnly, &identity, &now, &started, &r.version, &r.record)
 	if err != nil {
 		return row{}, err
 	}
@@ -80,8 +84,11 @@ func (s *statements) readRow(ctx context.Context, conn *sql.Conn, statement, nam
 		sum := sha256.Sum256([]byte(identity.String))
 		r.from.ID = base64.RawURLEncoding.EncodeToString(sum[:12]) // short, because each write carries it
 	}
-	if micros.Valid {
-		r.from.Time = time.UnixMicro(micros.Int64)
+	if now.Valid {
+		r.from.Time = time.UnixMicro(now.Int64)
+	}
+	if started.Valid {
+		r.from.Started = time.UnixMicro(started.Int64)
 	}
 	return r, nil
 }

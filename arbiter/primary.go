@@ -30,4 +30,8 @@ type Primary struct {
 
 	// Time is the server's clock at a moment during the call. It may be cut to whole seconds.
 	Time time.Time
+
+	// Started is when the server has started, by that clock. It may have started from a backup with
+	// the same ID, so the wait for a takeover does not count from before then.
+	Started time.Time
 }

@@ -25,6 +25,7 @@ type Arbiter struct {
 	writes   int
 	requests int
 	primary  int           // counts the restores
+	started  time.Time     // by its clock; zero if it has always run
 	skew     time.Duration // of its clock
 	dice     *rand.Rand
 	faults   arbiterFaults
@@ -170,7 +171,7 @@ func (l arbiterLink) LoadFromPrimary(ctx context.Context) (record []byte, versio
 	}
 	l.change(func() {
 		record, version = slices.Clone(l.record), l.version
-		from = arbiter.Primary{ID: strconv.Itoa(l.primary), Time: time.Now().Add(l.skew).Truncate(time.Second)}
+		from = arbiter.Primary{ID: strconv.Itoa(l.primary), Time: time.Now().Add(l.skew).Truncate(time.Second), Started: l.started}
 	})
 	return record, version, from, errors.Join(ctx.Err(), l.travel(ctx))
 }

@@ -15,7 +15,15 @@ type deploymentHooks struct{ *Deployment }
 
 func (d deploymentHooks) HidePrimary() { d.hidesPrimary = true }
 
-func (d deploymentHooks) SnapshotArbiter() (restore func()) { return d.arbiter.backup(0) }
+func (d deploymentHooks) SnapshotArbiter() func(restarts bool) {
+	restore := d.arbiter.backup(0)
+	return func(restarts bool) {
+		if restarts {
+			d.arbiter.change(func() { d.arbiter.started = time.Now().Add(d.arbiter.skew) })
+		}
+		restore()
+	}
+}
 
 func (d deploymentHooks) SkewArbiter(by time.Duration) {
 	d.arbiter.change(func() { d.arbiter.skew = by })

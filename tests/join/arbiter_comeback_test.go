@@ -138,7 +138,7 @@ func TestLivingClusterOutlivesTwoWrongClocks(t *testing.T) {
 }
 
 // The restore outlasts the mandate, but not the lease. The old record has a great age.
-func TestRestoredSnapshotGivesNoSecondHolder(t *testing.T) {
+func TestRestoredRowMakesNewcomersWait(t *testing.T) {
 	mostlyIdle(t)
 	withoutJoin(t, 1, func(t *testing.T, s *site) {
 		old, restore := s.Instances()[0], clusterhooks.OfDeployment(s.Deployment).SnapshotArbiter()
@@ -147,12 +147,64 @@ func TestRestoredSnapshotGivesNoSecondHolder(t *testing.T) {
 		time.Sleep(arbiterGrace - 4*time.Second)
 		held := s.hold(old.Client(), "invoice", usualTTL)
 		time.Sleep(5 * time.Second)
-		restore()
+		restore(false)
 		s.Arbiter().Heal()
 		newcomer := startHidden(s.Deployment, 1)[0]
 		time.Sleep(6 * time.Second)
 		s.Arbiter().Cut(old) // or it would take over first
 		if s.awaitLock(newcomer.Client(), "invoice", healTime); held.Err() == nil {
+			t.Error("two holders")
+		}
+	})
+}
+
+// The running instance does not reach the restored database, so it cannot repair the record.
+func TestRestoredSnapshotGivesNoSecondHolder(t *testing.T) {
+	mostlyIdle(t)
+	for name, c := range map[string]struct {
+		deploy           func(*testing.T, int, func(*testing.T, *site))
+		restarts, closed bool
+	}{
+		"the server has restarted":               {withoutJoin, true, false},
+		"the newcomer hears a later generation":  {arbitrated, false, false},
+		"the same, and the old record is closed": {arbitrated, false, true},
+	} {
+		c.deploy(t, 1, func(t *testing.T, s *site) {
+			snapshot := clusterhooks.OfDeployment(s.Deployment).SnapshotArbiter
+			restore := snapshot()
+			if s.Stop(s.Instances()...); c.closed {
+				restore = snapshot()
+			}
+			running := s.Start("")
+			time.Sleep(2 * time.Minute)
+			held := s.hold(running.Client(), "invoice", usualTTL)
+			s.Arbiter().Cut(running)
+			restore(c.restarts)
+			if s.awaitLock(s.Start("").Client(), "invoice", healTime); held.Err() == nil {
+				t.Errorf("%s: two holders", name)
+			}
+		})
+	}
+}
+
+// One of a pair has gone on alone, and a failover loses that. The other restarts, so it has seen no request fail.
+func TestRestartedVoterDoesNotTrustAPairInAPlainStore(t *testing.T) {
+	mostlyIdle(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true})
+		clusterhooks.OfDeployment(s.Deployment).HidePrimary()
+		start(s.Deployment, 2)
+		voters := s.Settle()
+		s.Kill(voters[0])
+		failOver := s.Arbiter().Backup()
+		held := s.awaitLock(voters[1].Client(), "invoice", 15*time.Second)
+		s.Arbiter().Cut(voters[1])
+		failOver()
+		s.Pause(voters[1])
+		restarted := s.Restart(voters[0])
+		s.Partition(voters[1])
+		s.Resume(voters[1])
+		if s.awaitLock(restarted.Client(), "invoice", healTime); held.Err() == nil {
 			t.Error("two holders")
 		}
 	})

@@ -27,6 +27,9 @@ func primaryOf(t *testing.T, driver, source string) string {
 		if from.Time.Before(before) || from.Time.After(time.Now()) {
 			t.Errorf("a call that began at %v reports the time %v", before, from.Time)
 		}
+		if uptime := from.Time.Sub(from.Started); uptime < 0 || uptime > time.Hour {
+			t.Errorf("at %v, it reports the start %v", from.Time, from.Started)
+		}
 		ids[i] = from.ID
 	}
 	wantPrimary(t, "in the next read", ids[0], ids[1], true)
@@ -95,7 +98,10 @@ func TestPrimaryOfPostgreSQL(t *testing.T) {
 	_, _, _, err := closing(t, arbiter.OpenSQL("pgx", app, "billing")).(arbiter.PrimaryStore).LoadFromPrimary(t.Context())
 	wantText(t, err, "connect to the primary")
 	wantValue(t, admin(), "SELECT pg_promote()", "true")
-	wantPrimary(t, "in a promotion", first, primaryOf(t, "pgx", app), false)
+	promoted := primaryOf(t, "pgx", app)
+	wantPrimary(t, "in a promotion", first, promoted, false)
+	execAll(t, admin(), "DROP TABLE raftlock_arbiter")
+	wantPrimary(t, "with a new table, as in a restore", promoted, primaryOf(t, "pgx", app), false)
 }
 
 func TestPrimaryOfMySQL(t *testing.T) {

@@ -96,7 +96,9 @@ func (in *Instance) situation(k *knowledge) *mandate.Situation {
 		view := k.seat.loop.Leader()
 		s.Leads, s.NodeHasLeader = view.Leads, view.Lead != 0
 		s.HasLeader = s.HasLeader || s.NodeHasLeader
-		s.HearsMajority = !s.NodeHasLeader && in.hearsMajority(k.seat)
+		if !s.NodeHasLeader {
+			s.HearsMajority, s.HearsAllVoters = in.hearsVoters(k.seat)
+		}
 	}
 	s.Now, s.MandateLeft = time.Now(), in.mandateLeft(k)
 	return s
@@ -116,11 +118,11 @@ func (in *Instance) knownMembers(s *seat) *membership.Roster {
 	return roster
 }
 
-// hearsMajority counts this instance, too.
-func (in *Instance) hearsMajority(s *seat) bool {
+// hearsVoters counts this instance, too.
+func (in *Instance) hearsVoters(s *seat) (majority, all bool) {
 	roster := in.knownMembers(s)
 	if roster == nil {
-		return false
+		return false, false
 	}
 	heard, own, others := 0, s.identity().Incarnation, in.contacts()
 	for _, m := range roster.Members {
@@ -128,7 +130,7 @@ func (in *Instance) hearsMajority(s *seat) bool {
 			heard++
 		}
 	}
-	return heard > roster.Voters()/2
+	return heard > roster.Voters()/2, heard == roster.Voters()
 }
 
 // visit reads the record, and does what the machine decides.
@@ -179,7 +181,7 @@ func (a *arbitration) carryOut(k *knowledge, got *read, step *mandate.Step) (act
 		a.noteObstacle(step.Why, step.CountsDown)
 	case mandate.Note:
 		a.noteObstacle(step.Why, step.CountsDown)
-		return true, a.put(a.life.Ctx, got.Version, step.Record)
+		return true, a.putNote(got, step.Record)
 	case mandate.Refuse:
 		return false, step.Why
 	case mandate.Renew:
@@ -194,6 +196,14 @@ func (a *arbitration) carryOut(k *knowledge, got *read, step *mandate.Step) (act
 		return a.tryTakeover(got, step)
 	}
 	return false, nil
+}
+
+func (a *arbitration) putNote(got *read, noted *mandate.Record) error {
+	err := a.put(a.life.Ctx, got.Version, noted)
+	if err != nil && !errors.Is(err, arbiter.ErrConflict) {
+		a.machine.WriteFailed(err)
+	}
+	return err
 }
 
 func (a *arbitration) replaceForeign(s *seat, got *read, next *mandate.Record) (acted bool, _ error) {

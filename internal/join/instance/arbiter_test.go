@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -160,5 +161,24 @@ func TestTwoOfThreeVotersReturnWithoutJoin(t *testing.T) {
 			}
 		}
 		s.token(returned, 5*time.Second)
+	})
+}
+
+// readOnlyDatabase lacks a right.
+type readOnlyDatabase struct{ proxiedDatabase }
+
+func (*readOnlyDatabase) Swap(context.Context, string, []byte) error {
+	return errors.New("permission denied")
+}
+
+func TestCallGivesUpIfTheArbiterTakesNoWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		in := s.start("a", func(c *Config) { c.Arbiter, c.Ephemeral, c.Resolve = new(readOnlyDatabase), true, nil })
+		begun := time.Now()
+		err := client.Do(s.within(time.Hour), in.Client(), "migration", func(context.Context, int64) error { return nil })
+		if time.Since(begun) > 35*time.Second || !strings.Contains(fmt.Sprint(err), "permission denied") {
+			t.Errorf("after %v: %v", time.Since(begun), err)
+		}
 	})
 }

@@ -30,7 +30,7 @@ func (in *Instance) loadRecord(ctx context.Context) (got read, err error) {
 	defer cancel()
 	got.begun = in.life.Clock.Mark()
 	data, version, from, err := load(ctx, in.cfg.Arbiter)
-	got.Version, got.From = version, mandate.Reading{Primary: from.ID, Time: from.Time, Wall: in.cfg.WallClock()}
+	got.Version, got.From = version, mandate.Reading{Primary: from.ID, Time: from.Time, Started: from.Started, Wall: in.cfg.WallClock()}
 	var r *mandate.Record
 	if err == nil {
 		in.offerStoredSecret(data)

@@ -40,13 +40,10 @@ func (a *arbitration) tryTakeover(got *read, step *mandate.Step) (tried bool, _ 
 	var obstacle error
 	if reason != mandate.LastOfTwo {
 		asked = a.findSurvivors()
-		obstacle = mandate.Yields(k.ID, reason, cmp.Or(read, k.arbiter.known, &fresh), asked, step.Insists)
+		obstacle = mandate.Yields(k.ID, step, cmp.Or(read, k.arbiter.known, &fresh), asked)
 	}
-	_, letsOtherGoFirst := errors.AsType[*mandate.Countdown](obstacle)
-	if letsOtherGoFirst {
-		a.machine.Yielded()
-	}
-	a.noteObstacle(obstacle, obstacle == nil || letsOtherGoFirst)
+	endsByItself := obstacle == nil || a.machine.Yielded(obstacle)
+	a.noteObstacle(cmp.Or(obstacle, step.Why), step.CountsDown && endsByItself)
 	if obstacle != nil {
 		return false, nil
 	}
@@ -72,7 +69,7 @@ func (a *arbitration) tryTakeover(got *read, step *mandate.Step) (tried bool, _ 
 		err = a.claim(got, &next)
 	}
 	if err != nil && !errors.Is(err, arbiter.ErrConflict) {
-		a.machine.Failed() // also, an arbiter that takes no writes has kept the cluster from renewing
+		a.machine.WriteFailed(err)
 	}
 	_, ended := inTurn(a.Instance, func() (bool, error) { return true, a.finishTakeover(from, &next, pause, err == nil) })
 	return true, errors.Join(err, ended)

@@ -22,6 +22,7 @@
 //     Nobody takes such a record over. See Mark.
 //  7. A record is intact if it was written on the primary that answers now, and is not known to be rolled back.
 //     Otherwise its marks and its age do not count, and only a member with a running mandate renews it. See Watch.
+//     If the record names no primary, a new process cannot tell. Then rule 4 does not apply, and a quorum needs all voters.
 //
 // Three numbers keep the tokens rising. The tokens of a generation begin above Generation. Tokens is the
 // highest that a writer has seen, and the next generation begins above it. Floor lifts a running
@@ -41,7 +42,8 @@
 // for three renewal intervals itself. Rule 3 fails only if both clocks jump ahead, and nobody renews meanwhile.
 //
 // The record can be deleted or rolled back. A member with a mandate then writes what it remembers. One
-// without makes newcomers wait for its leases. See Vacancy.
+// without makes newcomers wait for its leases. See Vacancy. A restored record is old, so an age never counts from
+// before the server's start, nor if another instance knows a different generation.
 //
 // The record can be copied into another environment, which then has the same cluster ID. Nobody renews
 // that copy. So an instance contacts a record's writer only after it has seen a renewal, and instances

@@ -1,6 +1,8 @@
 package mandate
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -46,7 +48,7 @@ type Situation struct {
 	MandateLeft time.Duration
 	// Leads and NodeHasLeader are what its node says. HasLeader also counts a leader whose view has come lately.
 	Leads, NodeHasLeader, HasLeader bool
-	HearsMajority                   bool
+	HearsMajority, HearsAllVoters   bool
 
 	// These are from the last leader's view. RecordedTTL and RecordedNames stand for the TTLs that it has recorded.
 	Voters        int
@@ -94,9 +96,12 @@ type Machine struct {
 	// leaderlessSince is its first renewal without a leader. A quorum without a leader renews for two
 	// grace periods, to elect one. Then it stops, to allow a takeover.
 	leaderlessSince time.Time
-	// yieldsSince is for how long the record had been unchanged when it first let another instance go first, if yields is set.
-	yieldsSince time.Duration
-	yields      bool
+	// These hold while the record stays unchanged. yieldsSince is for how long it had been so when the instance first
+	// let another go first. suspectsBackup: another instance knows a different generation.
+	yields, suspectsBackup bool
+	yieldsSince            time.Duration
+	// writeFailure is why its last takeover or note was not written. It is nil once anybody has written the record.
+	writeFailure error
 }
 
 // position is where an instance stands. It visits the arbiter at once when that changes.
@@ -194,8 +199,15 @@ func (m *Machine) EndVisit(now time.Time, grace time.Duration) {
 	m.restUntil = now.Add(min(2*now.Sub(m.visitedAt), grace/4))
 }
 
-// Failed takes a read without an answer, or a takeover that could not be written.
+// Failed takes a read without an answer.
 func (m *Machine) Failed() { m.watch.Failed() }
+
+// WriteFailed takes a takeover or a note that could not be written. An arbiter that takes no writes
+// has also kept the cluster from renewing, so the wait begins again.
+func (m *Machine) WriteFailed(err error) {
+	m.writeFailure = fmt.Errorf("this instance could not write the arbiter's record (%.500w), and will try again", err)
+	m.watch.Failed()
+}
 
 // Renewed takes a write that has given the instance a mandate.
 func (m *Machine) Renewed(now time.Time) {
@@ -204,9 +216,15 @@ func (m *Machine) Renewed(now time.Time) {
 	}
 }
 
-// Yielded takes a takeover that the instance has left to another one.
-func (m *Machine) Yielded() {
+// Yielded takes what Yields has returned. It reports whether that obstacle ends by itself.
+func (m *Machine) Yielded(obstacle error) bool {
+	countdown, ok := errors.AsType[*Countdown](obstacle)
+	if !ok {
+		return false
+	}
 	if !m.yields {
 		m.yields, m.yieldsSince = true, m.watch.Unchanged
 	}
+	m.suspectsBackup = m.suspectsBackup || countdown.suspectsBackup
+	return true
 }

@@ -4,9 +4,9 @@ import "time"
 
 // Reading says where and when the record was read. It is what arbiter.Primary says, with the reader's own clock.
 type Reading struct {
-	// Primary identifies the server that has answered, and Time is its clock. Each is zero if the store cannot tell.
-	Primary string
-	Time    time.Time
+	// Primary identifies the server that has answered, Time is its clock, and Started its start. Each is zero if the store cannot tell.
+	Primary       string
+	Time, Started time.Time
 	// Wall is the reader's wall clock after the answer.
 	Wall time.Time
 }
@@ -51,12 +51,13 @@ func (s Stamp) age(now Reading) (_ time.Duration, ok bool) {
 	if !now.keepsTime() || s.primary() != now.Primary || s.Time == 0 {
 		return 0, false
 	}
-	const resolution = time.Second // of a store's clock
-	age := min(now.Time.Sub(time.UnixMilli(s.Time)), now.Wall.Sub(time.UnixMilli(s.Wall)))
-	if age <= resolution {
-		return 0, true
-	}
-	return lessDrift(age - resolution), true
+	return atLeast(min(now.Time.Sub(time.UnixMilli(s.Time)), now.Wall.Sub(time.UnixMilli(s.Wall)))), true
+}
+
+// atLeast is the time that has surely passed if a store's clock has measured so much.
+func atLeast(measured time.Duration) time.Duration {
+	const resolution = time.Second
+	return lessDrift(max(measured, resolution) - resolution)
 }
 
 // lessDrift takes off 1 %, by which the rates of two clocks may differ.
@@ -67,8 +68,12 @@ func (r *Record) MandateLength() time.Duration { return lessDrift(r.Current.Grac
 
 // age is for how long this record has at least been the last one. It is false if neither stamp is of the primary that answers now.
 func (r *Record) age(now Reading) (time.Duration, bool) {
-	if age, ok := r.Written.age(now); ok {
-		return age, true
+	age, ok := r.Written.age(now)
+	if !ok {
+		age, ok = r.Noticed.age(now)
 	}
-	return r.Noticed.age(now)
+	if !now.Started.IsZero() { // it may have started from a snapshot, which lacks later renewals
+		age = min(age, atLeast(now.Time.Sub(now.Started)))
+	}
+	return age, ok
 }

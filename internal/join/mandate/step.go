@@ -1,6 +1,7 @@
 package mandate
 
 import (
+	"cmp"
 	"errors"
 	"time"
 )
@@ -53,10 +54,10 @@ type Step struct {
 	// CountsDown: as far as the instance has seen, nobody renews the record, and it will take over.
 	CountsDown bool
 
-	// These are for TakeOver. Claim has Elapsed, and Yields explains Insists.
-	Reason  TakeoverReason
-	Elapsed time.Duration
-	Insists bool
+	// These are for TakeOver. Claim has Elapsed, and Yields explains Insists. TrustsRecord: the step may rest on a mark or on the age.
+	Reason                TakeoverReason
+	Elapsed               time.Duration
+	Insists, TrustsRecord bool
 }
 
 // Decide takes an answer in, and returns what to do. s is the situation after the read.
@@ -88,13 +89,21 @@ func (m *Machine) take(s *Situation, a *Answer) {
 		m.reach.sawRenewal(s)
 	}
 	if m.watch.Unchanged == 0 {
-		m.yields = false
+		m.yields, m.suspectsBackup = false, false
+	}
+	if isNew {
+		m.writeFailure = nil
 	}
 }
 
 // isIntact reports whether the record has lost no write, as far as anybody can tell (rule 7).
 func (m *Machine) isIntact(s *Situation, a *Answer) bool {
-	return a.Record != nil && !isRolledBack(s, a.Record) && m.watch.IsOnItsPrimary(a.Record)
+	return a.Record != nil && !isRolledBack(s, a.Record) && m.watch.OriginOf(a.Record) != OtherPrimary
+}
+
+// isSurelyIntact is false if a failover before the start of this process would not show.
+func (m *Machine) isSurelyIntact(s *Situation, a *Answer) bool {
+	return m.isIntact(s, a) && m.watch.OriginOf(a.Record) == ThisPrimary
 }
 
 func isRolledBack(s *Situation, read *Record) bool {
@@ -104,19 +113,20 @@ func isRolledBack(s *Situation, read *Record) bool {
 // renewable is Renewable, unless a lost write may have been another instance's takeover (rule 7).
 func (m *Machine) renewable(s *Situation, a *Answer) (*Record, bool) {
 	next, ours := Renewable(a.Record, a.Member, a.Fresh)
-	if !ours || m.isIntact(s, a) {
+	if !ours || m.isSurelyIntact(s, a) {
 		return &next, ours
 	}
 	// The other one of a pair may have gone on alone, without waiting for this mandate. The leader marks them again.
 	next.Pair = Pair{}
 	cannotBeReplaced := a.Member.Supersedes != 0 // its mandate runs, or an operator vouches
-	return &next, cannotBeReplaced || next.Off   // nobody takes over a record that is off
+	noVoterIsMissing := m.isIntact(s, a) && (s.HearsAllVoters || m.at.HasLeader())
+	return &next, cannotBeReplaced || noVoterIsMissing || next.Off // nobody takes over a record that is off
 }
 
 // decideOwn is for a record that this instance may renew. next is what it would write.
 func (m *Machine) decideOwn(s *Situation, a *Answer, next *Record) Step {
 	read := a.Record
-	mayGoOnAlone := m.at.alone && m.isIntact(s, a) && read.Pair != Pair{}
+	mayGoOnAlone := m.at.alone && m.isSurelyIntact(s, a) && read.Pair != Pair{}
 	restoresDeleted := s.Seat != 0 && read == nil && s.Known != nil
 	if (m.at.Renews() || restoresDeleted) && !mayGoOnAlone {
 		return Step{Action: Renew, Record: next}
@@ -192,14 +202,13 @@ func (m *Machine) followOrTakeOver(s *Situation, a *Answer, read *Record) Step {
 	case s.IsStarting, onlyDelaysItsEnd:
 		return Step{Action: Wait, Why: errors.New("this instance is starting or stopping")}
 	}
-	step := Step{Action: TakeOver, Record: read, Reason: reason}
+	step := Step{
+		Action: TakeOver, Record: read, Reason: reason, Elapsed: c.Elapsed(read, reason),
+		TrustsRecord: c.IsIntact && reason == WasClosed || c.Age > c.Unchanged, CountsDown: m.writeFailure == nil, Why: m.writeFailure,
+	}
 	if m.yields && reason != Bootstrap { // a bootstrap has no record whose compare-and-swap could decide instead
 		step.Insists = m.watch.Unchanged-m.yieldsSince >= newest(read, s.Known).Longest.Grace
 	}
-	if step.Insists && reason == WasClosed { // others doubt the mark, and by now it is not needed
-		step.Reason = Abandoned
-	}
-	step.Elapsed = c.Elapsed(read, step.Reason)
 	return step
 }
 
@@ -215,7 +224,8 @@ func (m *Machine) wait(s *Situation, a *Answer, c *Contender, obstacle error) St
 	}
 	m.countdownEnds = s.Now.Add(countdown.Left)
 	nobodyRenews := !m.watch.SawWrite || m.watch.Unchanged >= 2*c.Interval
-	step.CountsDown = nobodyRenews && (!s.IsClosing || s.Seat != 0)
+	step.CountsDown = nobodyRenews && (!s.IsClosing || s.Seat != 0) && m.writeFailure == nil
+	step.Why = cmp.Or(m.writeFailure, obstacle)
 	if c.KeepsTime && m.watch.Unchanged >= missedRenewals*c.Interval {
 		if _, hasAge := a.Record.age(a.From); !hasAge {
 			step.Action, step.Record = Note, new(*a.Record)
@@ -227,11 +237,13 @@ func (m *Machine) wait(s *Situation, a *Answer, c *Contender, obstacle error) St
 
 func (m *Machine) contender(s *Situation, a *Answer, read *Record) Contender {
 	c := Contender{
-		Known: s.Known, Unchanged: m.watch.Unchanged, Interval: s.renewalInterval(), IsIntact: m.isIntact(s, a), WasInterrupted: m.watch.WasInterrupted,
+		Known: s.Known, Unchanged: m.watch.Unchanged, Interval: s.renewalInterval(), WasInterrupted: m.watch.WasInterrupted,
+		IsIntact: m.isIntact(s, a) && !m.suspectsBackup, HasFailedOver: a.Record != nil && m.watch.OriginOf(a.Record) == OtherPrimary,
 		IsOutsider: m.reach.isOutsider || s.IsUndialable, HasLog: a.Member.Log != 0, KnowsCluster: s.KnowsCluster,
 	}
 	// The age of a record that was rolled back says nothing about the later writes.
-	if a.Record != nil && !isRolledBack(s, a.Record) && a.From.keepsTime() {
+	isCurrent := a.Record != nil && !isRolledBack(s, a.Record) && !m.suspectsBackup
+	if isCurrent && a.From.keepsTime() {
 		c.KeepsTime = true
 		c.Age, _ = a.Record.age(a.From)
 	}
@@ -240,7 +252,7 @@ func (m *Machine) contender(s *Situation, a *Answer, read *Record) Contender {
 		restarts := read != nil && read.Writer == s.Address && !m.watch.HasFailed
 		c.Defers, c.AwaitsRepair = s.Seat == 0, !restarts && !m.watch.SawWrite
 	}
-	if m.at.alone && read != nil && read.Generation == s.Generation {
+	if m.at.alone && m.isSurelyIntact(s, a) && read.Generation == s.Generation {
 		c.Alone = a.Member.Log
 	}
 	return c

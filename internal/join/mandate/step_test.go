@@ -27,7 +27,9 @@ func newProcess(r *Record, after time.Duration) *process {
 	return p
 }
 
-func (p *process) reading() Reading { return Reading{p.primary, p.situation.Now, p.situation.Now} }
+func (p *process) reading() Reading {
+	return Reading{Primary: p.primary, Time: p.situation.Now, Wall: p.situation.Now}
+}
 
 func (p *process) renewedBy(writer string) {
 	r := *p.record
@@ -162,10 +164,10 @@ func TestCandidateInsistsAfterYieldingForAGracePeriod(t *testing.T) {
 	p.situation.HasJoin = true
 	for begun := p.situation.Now; ; p.situation.Now = p.situation.Now.Add(3 * time.Second) {
 		step, yielded := p.visit(), p.situation.Now.Sub(begun)
-		if step.Insists != (yielded >= time.Minute) || step.Insists != (step.Reason == Abandoned) {
+		if step.Insists != (yielded >= time.Minute) {
 			t.Fatalf("after %v: %+v", yielded, step)
 		}
-		if p.Yielded(); step.Insists {
+		if p.Yielded(countdown(0, "another goes first")); step.Insists {
 			return
 		}
 	}

@@ -33,6 +33,8 @@ type Contender struct {
 	Unchanged, Interval time.Duration
 	// IsIntact: the record has lost no write, so its marks hold.
 	IsIntact bool
+	// HasFailedOver: it was written on another primary.
+	HasFailedOver bool
 	// KeepsTime: the record has an age, or gets one by a note. Age is 0 until then.
 	KeepsTime bool
 	Age       time.Duration
@@ -59,12 +61,14 @@ type Countdown struct {
 	// Left is 0 if it waits for another instance.
 	Left time.Duration
 	text string
+	// suspectsBackup: the record's marks and its age may be outdated.
+	suspectsBackup bool
 }
 
 func (c *Countdown) Error() string { return c.text }
 
 func countdown(left time.Duration, format string, args ...any) *Countdown {
-	return &Countdown{left, fmt.Sprintf(format, args...)}
+	return &Countdown{Left: left, text: fmt.Sprintf(format, args...)}
 }
 
 // ErrOff is why nobody takes over a record that is off.
@@ -99,8 +103,12 @@ func MayTakeOver(read *Record, c Contender) (TakeoverReason, error) {
 	case isClosed:
 		return "", countdown(left, "the cluster was shut down gracefully, and starts again in %v", left.Round(time.Second))
 	}
-	return "", countdown(left, "the arbiter's record was last written from %.100q%s; unless a voter renews it, an instance takes over in %v",
-		r.Writer, r.onHost(), left.Round(time.Second))
+	doubt := ""
+	if c.HasFailedOver {
+		doubt = ", and may have lost writes, because the database has failed over, was restored, or has restarted without syncing its commits"
+	}
+	return "", countdown(left, "the arbiter's record was last written from %.100q%s%s; unless a voter renews it, an instance takes over in %v",
+		r.Writer, r.onHost(), doubt, left.Round(time.Second))
 }
 
 // headStart is how long an instance waits for others that it cannot ask.
@@ -172,7 +180,8 @@ func mayBootstrap(c Contender) (TakeoverReason, error) {
 //
 // A *Countdown lets another instance go first. That one may in turn wait for this one, or be unable to take over.
 // So an instance that insists, because it has yielded for a grace period, gets none.
-func Yields(self uint64, reason TakeoverReason, r *Record, asked []liverecovery.Survivor, insists bool) error {
+func Yields(self uint64, step *Step, r *Record, asked []liverecovery.Survivor) error {
+	reason := step.Reason
 	own := liverecovery.Survivor{Answer: census.Answer{Report: census.Report{ID: self}}}
 	for _, s := range asked {
 		if s.Err == nil && s.Report.ID == self {
@@ -188,14 +197,14 @@ func Yields(self uint64, reason TakeoverReason, r *Record, asked []liverecovery.
 		switch {
 		case inAnotherCluster, knowsAnOlderCluster:
 			return fmt.Errorf("%s knows of a cluster that does not have the arbiter's record", s.Address)
-		case reason == WasClosed && errors.Is(s.Err, census.ErrOtherGeneration):
-			return countdown(0, "%s knows of another generation, so the closed record may come from a backup", s.Address)
+		case step.TrustsRecord && errors.Is(s.Err, census.ErrOtherGeneration):
+			return &Countdown{text: s.Address + " knows of another generation, so the record may come from a backup", suspectsBackup: true}
 		case nobodyListens:
 		case s.Err != nil:
 			unanswered = append(unanswered, s.Answer)
 		case s.HasLeader:
 			return fmt.Errorf("%s is connected to a leader", s.Report.Name)
-		case s.Report.ArbiterFails, s.Report.ID == self, insists:
+		case s.Report.ArbiterFails, s.Report.ID == self, step.Insists:
 		case sameRecord && s.Log.Compare(&own.Log) > 0:
 			return countdown(0, "%s has a better log, and is about to take over", s.Report.Name)
 		case !sameRecord && goesFirst(&s.Report, &own.Report):

@@ -77,12 +77,12 @@ func TestTakeoverYieldsToOthers(t *testing.T) {
 	} {
 		self := other(census.Report{ID: 5, Arbiter: 1}, liverecovery.Remains{Log: liverecovery.Log{Term: 1, Index: 5}})
 		asked := []liverecovery.Survivor{c.other, self}
-		err := Yields(5, c.reason, recordOf(200, 9), asked, false)
+		err := Yields(5, &Step{Reason: c.reason}, recordOf(200, 9), asked)
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s beside %+v: %v", c.reason, c.other, err)
 		}
 		onlyOrders := c.want == "better log" || c.want == "same arbiter"
-		if still := Yields(5, c.reason, recordOf(200, 9), asked, true); (still != nil) != (err != nil && !onlyOrders) {
+		if still := Yields(5, &Step{Reason: c.reason, Insists: true}, recordOf(200, 9), asked); (still != nil) != (err != nil && !onlyOrders) {
 			t.Errorf("%s beside %+v, if it insists: %v", c.reason, c.other, still)
 		}
 	}

@@ -21,8 +21,19 @@ type Watch struct {
 	write      write
 	answeredAt time.Time // the last answer
 	failed     bool      // a request has failed since then
-	failedOver bool      // the primary has changed since the present write appeared
+	origin     Origin    // of the present write, as far as this process has seen
 }
+
+// Origin says whether a record was written on the primary that answers now. If so, no later write is lost.
+type Origin uint8
+
+// The origins.
+const (
+	// Unknown is for a write that names no primary, and that was there before this process.
+	Unknown Origin = iota
+	ThisPrimary
+	OtherPrimary
+)
 
 // write identifies a write of the record; the zero value stands for none. A note changes the store's version, but is no write.
 type write struct {
@@ -48,8 +59,13 @@ func (w *Watch) Saw(r *Record, from Reading, now time.Time, grace time.Duration)
 	default:
 		w.Unchanged += min(gap, 2*RenewalInterval(grace))
 	}
-	if isFirst || otherPrimary || isNew {
-		w.Since, w.failedOver = from, otherPrimary
+	switch {
+	case isFirst:
+		w.Since, w.origin = from, Unknown
+	case otherPrimary:
+		w.Since, w.origin = from, OtherPrimary
+	case isNew:
+		w.Since, w.origin = from, ThisPrimary
 	}
 	w.WasInterrupted = w.WasInterrupted || !isFirst && w.failed
 	w.write, w.answeredAt, w.failed = shown, now, false
@@ -62,12 +78,14 @@ func (w *Watch) Failed() {
 	w.HasFailed = true
 }
 
-// IsOnItsPrimary reports whether the last answer has come from the primary on which its record was written.
-// Then no later write is lost. Where the store or the writer names no primary, this process knows only of the
-// changes that it has seen itself.
-func (w *Watch) IsOnItsPrimary(r *Record) bool {
-	if r != nil && r.Written.primary() != "" && w.Since.Primary != "" {
-		return r.Written.primary() == w.Since.Primary
+// OriginOf is for the record of the last answer. Where the store or the writer names no primary, a process
+// knows only what it has seen itself.
+func (w *Watch) OriginOf(r *Record) Origin {
+	switch written := r.Written.primary(); {
+	case written == "" || w.Since.Primary == "":
+		return w.origin
+	case written == w.Since.Primary:
+		return ThisPrimary
 	}
-	return !w.failedOver
+	return OtherPrimary
 }

@@ -39,18 +39,18 @@ func TestWatchKnowsWhetherThePrimaryHasChanged(t *testing.T) {
 	noticed := recordOf(200, 1, func(r *Record) { r.Noticed = Reading{Primary: "b"}.Stamp("") })
 	for name, c := range map[string]struct {
 		answers []answer
-		want    bool
+		want    Origin
 	}{
-		"a restart":                               {[]answer{{writtenOn("a", 1), "a"}, {}, {writtenOn("a", 1), "a"}}, true},
-		"a failover before this process":          {[]answer{{writtenOn("a", 1), "b"}}, false},
-		"a write that has landed on a successor":  {[]answer{{writtenOn("a", 1), "b"}, {writtenOn("a", 2), "b"}}, false},
-		"a renewal after a failover":              {[]answer{{writtenOn("a", 1), "b"}, {writtenOn("b", 2), "b"}}, true},
-		"an older writer, and a restart":          {[]answer{{old, "a"}, {}, {old, "a"}}, true},
-		"an older writer, and a failover":         {[]answer{{old, "a"}, {next, "b"}}, false},
-		"an older writer, a failover and a note":  {[]answer{{old, "a"}, {old, "b"}, {noticed, "b"}}, false},
-		"no primary, and a wait at the start":     {[]answer{{}, {old, ""}}, true},
-		"no primary, and a failed request":        {[]answer{{old, ""}, {}, {old, ""}, {old, ""}}, false},
-		"no primary, and a write after a failure": {[]answer{{old, ""}, {}, {old, ""}, {next, ""}}, true},
+		"a restart":                               {[]answer{{writtenOn("a", 1), "a"}, {}, {writtenOn("a", 1), "a"}}, ThisPrimary},
+		"a failover before this process":          {[]answer{{writtenOn("a", 1), "b"}}, OtherPrimary},
+		"a write that has landed on a successor":  {[]answer{{writtenOn("a", 1), "b"}, {writtenOn("a", 2), "b"}}, OtherPrimary},
+		"a renewal after a failover":              {[]answer{{writtenOn("a", 1), "b"}, {writtenOn("b", 2), "b"}}, ThisPrimary},
+		"an older writer, and a restart":          {[]answer{{old, "a"}, {}, {old, "a"}}, Unknown},
+		"an older writer, and a failover":         {[]answer{{old, "a"}, {next, "b"}}, OtherPrimary},
+		"an older writer, a failover and a note":  {[]answer{{old, "a"}, {old, "b"}, {noticed, "b"}}, OtherPrimary},
+		"no primary, and a wait at the start":     {[]answer{{}, {old, ""}}, Unknown},
+		"no primary, and a failed request":        {[]answer{{old, ""}, {}, {old, ""}, {old, ""}}, OtherPrimary},
+		"no primary, and a write after a failure": {[]answer{{old, ""}, {}, {old, ""}, {next, ""}}, ThisPrimary},
 	} {
 		var w Watch
 		for second, a := range c.answers {
@@ -60,7 +60,7 @@ func TestWatchKnowsWhetherThePrimaryHasChanged(t *testing.T) {
 				w.Saw(a.record, Reading{Primary: a.primary}, time.Unix(int64(second), 0), time.Minute)
 			}
 		}
-		if w.IsOnItsPrimary(c.answers[len(c.answers)-1].record) != c.want {
+		if w.OriginOf(c.answers[len(c.answers)-1].record) != c.want {
 			t.Errorf("%s: want %v", name, c.want)
 		}
 	}

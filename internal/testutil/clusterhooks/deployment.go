@@ -6,8 +6,9 @@ import "time"
 type DeploymentHooks interface {
 	// HidePrimary gives the instances that start from now on a store that tells neither its primary nor the time.
 	HidePrimary()
-	// SnapshotArbiter is Arbiter.Backup for a server that keeps its identity, as when it starts from a disk snapshot.
-	SnapshotArbiter() (restore func())
+	// SnapshotArbiter is Arbiter.Backup for a server that keeps its identity. It restarts, as from a disk snapshot,
+	// or else only the row is put back.
+	SnapshotArbiter() (restore func(restarts bool))
 	// SkewArbiter sets by how much the arbiter's clock is ahead.
 	SkewArbiter(by time.Duration)
 	// SkewInstance does that for the clock by which a running instance stamps the record, and judges its age.

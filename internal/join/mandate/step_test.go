@@ -73,10 +73,11 @@ func TestWaitCountsFromTheLastWrite(t *testing.T) {
 		p             *process
 		took, elapsed time.Duration
 	}{
-		"no log, at once":  {newProcess(recordOf(200, 9), 0), 90 * time.Second, 30 * time.Second},
-		"no log, later":    {newProcess(recordOf(200, 9), 50*time.Second), 42 * time.Second, 30 * time.Second},
+		"no log, at once":  {newProcess(recordOf(200, 9), 0), 93 * time.Second, 33 * time.Second},
+		"no log, later":    {newProcess(recordOf(200, 9), 50*time.Second), 45 * time.Second, 33 * time.Second},
 		"no log, long ago": {newProcess(recordOf(200, 9), time.Hour), 10500 * time.Millisecond, 58 * time.Minute},
-		"a log, at once":   {newProcess(recordOf(200, 9), 0).becomeVoter(), time.Minute, 0},
+		"a log, at once":   {newProcess(recordOf(200, 9), 0).becomeVoter(), 90 * time.Second, 30 * time.Second},
+		"a TTL of a day":   {newProcess(recordOf(200, 9, func(r *Record) { r.Longest.TTL.Others = 24 * time.Hour }), 0).becomeVoter(), 3 * time.Minute, 2 * time.Minute},
 		"a log, long ago":  {newProcess(recordOf(200, 9), time.Hour).becomeVoter(), 9 * time.Second, 58 * time.Minute},
 	} {
 		step, took := c.p.run(time.Hour)

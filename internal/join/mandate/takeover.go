@@ -135,21 +135,24 @@ func (c *Contender) untilAbandoned(r *Record) time.Duration {
 	if c.WasInterrupted {
 		watch *= 2
 	}
-	if !c.HasLog {
-		// A takeover makes the record young again. If this process were killed during the pause, its successor
-		// would begin the whole wait anew. So it waits until it can grant at once, and a survivor goes first.
-		silence += max(r.Longest.TTL.Others, c.headStart())
-		watch += c.Interval / 2
+	// A takeover makes the record young again. If the instances were killed during the pause, their successors
+	// would begin the whole wait anew. So it waits until it can grant at once.
+	silence += awaitedTTL(r)
+	if !c.HasLog { // a survivor goes first
+		silence, watch = silence+c.Interval, watch+c.Interval/2
 	}
 	return max(silence-c.silence(), watch-c.Unchanged)
 }
+
+// awaitedTTL is the part of the pause that comes before a takeover. It is bounded, because no new instance is ready until then.
+func awaitedTTL(r *Record) time.Duration { return min(r.Longest.TTL.Others, 2*r.Longest.Grace) }
 
 // outsiderWait is for how long an outsider watches the record: two grace periods beyond what others need at most.
 func outsiderWait(r *Record, isClosed bool) time.Duration {
 	if isClosed {
 		return 2 * r.Longest.Grace
 	}
-	return 3*r.Longest.Grace + r.Longest.TTL.Others
+	return 3*r.Longest.Grace + awaitedTTL(r)
 }
 
 // Elapsed is for how long the leases of the record's generation have already been running out.

@@ -232,7 +232,7 @@ func (u *unattended) expectProgress() {
 // finishWork adds to the copy of finished work. That of earlier rounds must have outlived all faults since.
 func (u *unattended) finishWork(c client.Client, round int) {
 	for n := range round + 1 {
-		ran, err := client.Once(u.ctx, c, fmt.Sprint("once/", n), 24*time.Hour, func(context.Context, int64) error { return nil }, client.WithTTL(shortTTL))
+		ran, err := client.Once(u.ctx, c, fmt.Sprint("once/", n), 24*time.Hour, func(context.Context, int64) error { return nil }, client.WithTTL(shortTTL), client.WithWait(healingLimit))
 		if err != nil || ran != (n == round) {
 			u.t.Fatalf("in round %d, the work of round %d has run: %v, %v", round, n, ran, err)
 		}

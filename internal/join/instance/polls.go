@@ -35,7 +35,8 @@ func (in *Instance) reportPause(k *knowledge) time.Duration {
 func (in *Instance) isCalm(k *knowledge) bool {
 	hasFreshView := time.Now().Before(k.viewDue)
 	isStartingOrClosing := !chans.IsClosed(in.ready) || k.closing
-	return hasFreshView && !k.expectsChange() && !isStartingOrClosing
+	isBusy := in.stretch(0) > 0 // then the view is due late, and only turns pass the allowance on
+	return hasFreshView && !k.expectsChange() && !isStartingOrClosing && !isBusy
 }
 
 // hurryPolls makes each poll report now.

@@ -128,3 +128,16 @@ func TestNonMemberAsksTheOtherVotersSoonAfterTheLeaderEnds(t *testing.T) {
 func (in *Instance) countLinks() int {
 	return in.links.Len()
 }
+
+func TestBusyInstanceIsNotCalm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, k := &Instance{ready: make(chan struct{})}, &knowledge{viewDue: time.Now().Add(time.Second)}
+		close(in.ready)
+		if !in.isCalm(k) {
+			t.Error("an idle instance takes a turn at each tick")
+		}
+		if in.allowance.Store(int64(time.Second)); in.isCalm(k) {
+			t.Error("a busy instance waits until its view is due")
+		}
+	})
+}

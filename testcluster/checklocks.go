@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,8 +26,8 @@ const nothingCompared = "CheckLocks has seen no write that depends on a read, so
 //
 // Atomic increments, version checks, row locks and serializable transactions need no lock. For other
 // protections, use [WithExemptTables] or [WithExemptColumns]. CheckLocks sees the statements of
-// [Process.OpenDB] and [Process.DialPostgreSQL], and ignores those that it does not understand;
-// docs/guides/testing.md has the list. It does not check fencing tokens: the faults and your own
+// [Process.OpenDB] and [Process.DialPostgreSQL], also inside or after WITH. It logs the writes that it
+// could not judge, which go test -v shows. It does not check fencing tokens: the faults and your own
 // checks do that.
 func CheckLocks() ExploreOption {
 	return func(c *exploreConfig) { c.checkLocks = true }
@@ -76,6 +77,25 @@ func (s *Scenario) checkStatements(session *lockcheck.Session, at step, done []l
 		s.failCheck(at.process, session.Run(st, by))
 	}
 	s.covered.compared = s.covered.compared || s.rows.Checked()
+	for _, write := range s.rows.Unjudged() {
+		s.covered.unjudged[write] = true
+	}
+}
+
+// unjudgedWrites lists the writes for which a wrong lock would pass. It is "" if there are none.
+func (c *coverage) unjudgedWrites() string {
+	var lines []string
+	for write := range c.unjudged {
+		if write.Table != "" {
+			write.Why += fmt.Sprintf(", in the table %q", write.Table)
+		}
+		lines = append(lines, "\n\t"+write.Site+": "+write.Why)
+	}
+	if lines == nil {
+		return ""
+	}
+	slices.Sort(lines)
+	return "CheckLocks could not judge these writes, so check their locks with an invariant:" + strings.Join(lines, "")
 }
 
 // callerOf needs the scenario's mutex.

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/jobrecord"
+	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
 
 const (
@@ -29,10 +30,13 @@ type coverage struct {
 	lock      string          // the one with the longest TTL
 	ttl       time.Duration   // of lock
 	outlasted time.Duration   // the longest TTL for which a pause was sized
-	idleSeeds []uint64        // without work after the faults
+	unjudged  map[lockcheck.Unjudged]bool
+	idleSeeds []uint64 // without work after the faults
 }
 
-func newCoverage() *coverage { return &coverage{jobs: map[string]bool{}} }
+func newCoverage() *coverage {
+	return &coverage{jobs: map[string]bool{}, unjudged: map[lockcheck.Unjudged]bool{}}
+}
 
 // noteLock is for a lock that protects work, unlike one that is left to expire as a marker.
 func (c *coverage) noteLock(lock string, ttl time.Duration) {

@@ -131,6 +131,9 @@ func (e *exploration) reportGaps(t *testing.T) {
 	if e.cfg.checkLocks && !e.total.compared {
 		warnings = append(warnings, nothingCompared)
 	}
+	if list := e.total.unjudgedWrites(); list != "" {
+		t.Log("testcluster: " + list)
+	}
 	if !e.cfg.strict {
 		failures, warnings = nil, append(failures, warnings...)
 	}

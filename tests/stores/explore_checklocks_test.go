@@ -81,6 +81,11 @@ var wrongLocks = map[string]struct {
 			return d.locked(ctx, func(ctx context.Context, _ int64) error { return addOne(ctx, tx) })
 		})
 	}, "which is released before the commit"},
+	"after_WITH": {func(d *depositor, ctx context.Context) error {
+		balance, _ := readBalance(ctx, d.db)
+		_, err := d.db.ExecContext(ctx, "WITH unused AS (SELECT 1) UPDATE account SET balance = $1, deposits = deposits + 1", balance+1)
+		return err
+	}, "without a lock"},
 	"early_read": {func(d *depositor, ctx context.Context) error {
 		d.bug = true
 		return d.checkThenLock(ctx)
@@ -137,6 +142,18 @@ func TestCheckLocksReportsAsInTheGuide(t *testing.T) {
 	shown := regexp.MustCompile("(?s)## CheckLocks.*?```text\n(.*?)\n```").FindSubmatch(page)[1]
 	told := regexp.MustCompile(`bank\\.go:\d+`).ReplaceAllString(regexp.QuoteMeta(string(shown)), `\w+\.go:\d+`)
 	wantFailure(t, "", strings.ReplaceAll(told, "\t", `\s*`), checking("", (*depositor).misspeltLock, testcluster.WithFaults(testcluster.FaultLeaderCrash)))
+}
+
+func TestCheckLocksListsWhatItCannotJudge(t *testing.T) {
+	explore := checking("", func(d *depositor, ctx context.Context) error {
+		_, err := d.db.ExecContext(ctx, "DELETE FROM account WHERE balance < 0")
+		return errors.Join(err, d.under(ctx, "account", adding(ctx)))
+	}, testcluster.WithFaults(testcluster.FaultLeaderCrash))
+	const list = `could not judge these writes.*\n\s*explore_checklocks_test.go:\d+.*: DELETE, in the table "account"\n(?s:.*)the end`
+	wantFailure(t, "", list, func(t *testing.T) {
+		explore(t)
+		t.Error("the end") // only a failed test prints its log
+	})
 }
 
 func TestCheckLocksOnPostgreSQL(t *testing.T) { checkCheckLocks(t, serverOfParent(t, startPostgreSQL)) }

@@ -17,12 +17,13 @@ type change struct {
 	conditional bool     // it checks a version, or any other value that it changes
 	overwritten []string // the columns that get a value from the service
 	incremented []string // the columns whose new value the database computes from the old one
+	computed    []string // the columns that get another expression of the service's values or of a query
 }
 
 // changes returns nil for a statement of another kind.
 func (args arguments) changes(text tokens) []change {
 	switch {
-	case text[0].is("update"):
+	case text.at(0).is("update"):
 		c := change{table: text.at(1).text}
 		where := args.conditions(text.clause("where", "returning", "order", "limit"))
 		c.assign(text.clause("set", "where", "from", "returning"), where, nil, args)
@@ -30,10 +31,14 @@ func (args arguments) changes(text tokens) []change {
 		filtersWithoutKey := len(where.others) > 0 && c.key.where() == ""
 		c.vague = c.vague || joinsOrLimits || filtersWithoutKey
 		return []change{c}
-	case text[0].is("insert") && !text.has("ignore", "nothing", "replace"):
+	case text.at(0).is("insert") && !text.has("select") && !skipsOrReplaces(text):
 		return args.inserts(text)
 	}
 	return nil
+}
+
+func skipsOrReplaces(insert tokens) bool {
+	return insert.has("nothing") || insert[:insert.index("into")].has("ignore", "replace")
 }
 
 func (args arguments) inserts(text tokens) (all []change) {
@@ -83,6 +88,7 @@ func (c *change) assign(clause tokens, where conditions, row values, args argume
 	var changed []string
 	for _, assignment := range clause.split(",") {
 		if !assignment[0].isName() || !assignment.at(1).is("=") {
+			c.computed = append(c.computed, assignment[0].inner.names()...) // (a, b) = …
 			continue
 		}
 		column, expression := assignment[0].text, assignment[2:]
@@ -102,6 +108,8 @@ func (c *change) assign(clause tokens, where conditions, row values, args argume
 			c.overwritten = append(c.overwritten, column)
 		case expression.mentions(column):
 			c.incremented = append(c.incremented, column)
+		case expression.hasParameter() || expression.mentions("select"):
+			c.computed = append(c.computed, column)
 		}
 	}
 	c.compare(where.others, changed)

@@ -29,6 +29,8 @@ type Rows struct {
 	texts  map[string][]tokens
 	reads  map[string][]*read  // the latest, by goroutine
 	writes map[string][]*write // the latest of each kind, by subject
+
+	unjudged []Unjudged
 }
 
 // NewRows returns a check that ignores some writes. It also ignores case, and the schema of a table.

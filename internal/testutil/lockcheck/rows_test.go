@@ -103,22 +103,28 @@ func TestRowsUnderstandsStatements(t *testing.T) {
 	for name, script := range map[string]string{
 		"GORM": `SELECT * FROM "t" WHERE "t"."id" = $2 AND "t"."deleted_at" IS NULL ORDER BY "t"."id" LIMIT 1|` +
 			`UPDATE "t" SET "deleted_at"=NULL,"n"=$1 WHERE "t"."deleted_at" IS NULL AND "id" = $2`,
-		"sqlc":               "-- name: Get :one\n" + get + "|-- name: Set :exec\n/* ; */ UPDATE public.t SET n = $1::bigint WHERE (id = CAST($2 AS int));",
-		"MySQL":              get + "|update `t` set `n` = ? where ? = `id`",
-		"named":              get + "|UPDATE t SET n = -1 WHERE id IN (:id) RETURNING n",
-		"subquery":           "SELECT COALESCE((SELECT n FROM t WHERE id = 7), 0)|" + set,
-		"join":               "SELECT t.* FROM u JOIN t ON t.id = u.t WHERE u.name = 'it''s'|" + set,
-		"upsert":             "none: " + get + "|INSERT INTO t (id, n) VALUES ($2, $1) ON CONFLICT (id) DO UPDATE SET n = excluded.n",
-		"MySQL's upsert":     get + "|INSERT INTO t (n, id) VALUES (?, ?) ON DUPLICATE KEY UPDATE n = VALUES(n)",
-		"token in the row":   get + "|UPDATE t SET n = $1, token = 3 WHERE id = 7 AND token <= 3",
-		"version unchanged":  "lock b|SELECT n FROM t WHERE id = 7|release|lock c|UPDATE t SET n = $1, id = 7 WHERE id = 7",
-		"row lock too late":  "BEGIN|" + get + "|SELECT id FROM t WHERE id = 7 FOR UPDATE|" + set + "|COMMIT",
-		"row lock has ended": get + " FOR UPDATE|BEGIN|" + set + "|COMMIT",
-		"slow transaction":   "BEGIN|" + get + "|sleep|" + set + "|COMMIT",
-		"slow work":          "lock b|" + get + "|sleep|" + set,
-		"lock of a library":  "fence: BEGIN|fence: SELECT pg_advisory_xact_lock(1)|" + getSet + "|fence: COMMIT",
-		"savepoint":          "BEGIN|" + getSet + "|ROLLBACK TO s|CLOSE c; COMMIT",
-		"advisory unlock":    "SELECT pg_advisory_lock(1)|SELECT pg_advisory_unlock(1)|" + getSet,
+		"sqlc":                "-- name: Get :one\n" + get + "|-- name: Set :exec\n/* ; */ UPDATE public.t SET n = $1::bigint WHERE (id = CAST($2 AS int));",
+		"MySQL":               get + "|update `t` set `n` = ? where ? = `id`",
+		"named":               get + "|UPDATE t SET n = -1 WHERE id IN (:id) RETURNING n",
+		"subquery":            "SELECT COALESCE((SELECT n FROM t WHERE id = 7), 0)|" + set,
+		"join":                "SELECT t.* FROM u JOIN t ON t.id = u.t WHERE u.name = 'it''s'|" + set,
+		"upsert":              "none: " + get + "|INSERT INTO t (id, n) VALUES ($2, $1) ON CONFLICT (id) DO UPDATE SET n = excluded.n",
+		"MySQL's upsert":      get + "|INSERT INTO t (n, id) VALUES (?, ?) ON DUPLICATE KEY UPDATE n = VALUES(n)",
+		"token in the row":    get + "|UPDATE t SET n = $1, token = 3 WHERE id = 7 AND token <= 3",
+		"version unchanged":   "lock b|SELECT n FROM t WHERE id = 7|release|lock c|UPDATE t SET n = $1, id = 7 WHERE id = 7",
+		"row lock too late":   "BEGIN|" + get + "|SELECT id FROM t WHERE id = 7 FOR UPDATE|" + set + "|COMMIT",
+		"row lock has ended":  get + " FOR UPDATE|BEGIN|" + set + "|COMMIT",
+		"slow transaction":    "BEGIN|" + get + "|sleep|" + set + "|COMMIT",
+		"slow work":           "lock b|" + get + "|sleep|" + set,
+		"lock of a library":   "fence: BEGIN|fence: SELECT pg_advisory_xact_lock(1)|" + getSet + "|fence: COMMIT",
+		"savepoint":           "BEGIN|" + getSet + "|ROLLBACK TO s|CLOSE c; COMMIT",
+		"cast to an array":    get + "|UPDATE t SET n = $1::VARCHAR(100)[] WHERE id = 7",
+		"after WITH":          get + "|WITH RECURSIVE a (x) AS (SELECT 1), b AS NOT MATERIALIZED (SELECT 2) " + set,
+		"inside WITH":         get + "|WITH u AS (" + set + " RETURNING id) SELECT id FROM u",
+		"beside a DELETE":     get + "|none: WITH u AS (" + set + "), d AS (DELETE FROM x) INSERT INTO y (a) SELECT a FROM z",
+		"upsert inside WITH":  get + "|WITH u AS (INSERT INTO t (id, n) VALUES ($2, $1) ON CONFLICT (id) DO UPDATE SET n = $1 RETURNING *) SELECT 1 FROM u",
+		"read beside a write": "WITH u AS (UPDATE x SET a = 1) " + getSet,
+		"advisory unlock":     "SELECT pg_advisory_lock(1)|SELECT pg_advisory_unlock(1)|" + getSet,
 	} {
 		if inTurn(lockcheck.NewRows(nil), []string{"lock a|" + getSet, script}) == nil {
 			t.Errorf("%s: the missing lock is not found", name)
@@ -142,6 +148,12 @@ func TestRowsPassesCorrectCode(t *testing.T) {
 		"rolled back":           {"BEGIN|" + getSet + "|ROLLBACK|COMMIT"},
 		"old read":              {get + "|sleep|" + set},
 		"earlier request":       {get + "|forget|" + set},
+		"read inside WITH":      {"WITH old AS (" + get + "), u AS (" + set + ") SELECT * FROM old"},
+		"WITH changed nothing":  {get + "|none: WITH u AS (" + set + " RETURNING id) SELECT id FROM u"},
+		"version inside WITH":   {get + "|WITH u AS (" + set + " AND n = 4) SELECT 1"},
+		"row lock inside WITH":  {"BEGIN|WITH u AS (UPDATE t SET m = m WHERE id = 7) SELECT 1|" + getSet + "|COMMIT", add},
+		"parent inside WITH":    {parent + getSet + "|COMMIT", "BEGIN|WITH p AS (SELECT 1 FROM owners WHERE id = 1 FOR UPDATE) " + add + "|COMMIT"},
+		"WITH under one lock":   {"lock a|" + get + "|WITH u AS (" + set + ") SELECT 1"},
 		"increments":            {get + "|" + add},
 		"increment under lock":  {"lock a|" + inTx, "lock a|" + add},
 		"version":               {get + "|UPDATE t SET n = $1, version = version + 1 WHERE id = 7 AND version = 3"},
@@ -187,6 +199,38 @@ func TestRowsExemptsOnlyTheNamedColumns(t *testing.T) {
 	}
 }
 
+func TestRowsListsWhatItCannotJudge(t *testing.T) {
+	for text, want := range map[string]string{
+		getSet + "|" + add + "|" + number:                     "",
+		"UPDATE t SET at = now(), updated_at = f($1)":         "",
+		"UPDATE t SET n = 1 WHERE n = 0 AND id IN (1, 2)":     "",
+		"DELETE FROM audit|fence: DELETE FROM t":              "",
+		"UPDATE t SET seen = $1 WHERE id < 3":                 "",
+		"CREATE TABLE t (n INT)|COPY t TO STDOUT":             "",
+		"DELETE FROM public.t WHERE id = 7":                   "t: DELETE",
+		"TRUNCATE TABLE t":                                    "t: TRUNCATE",
+		"MERGE INTO t USING u ON true":                        "t: MERGE",
+		"CALL pay($1)":                                        ": a procedure",
+		"REPLACE INTO t (n) VALUES (1)":                       "t: an insert that skips or replaces an existing row",
+		"INSERT INTO t (n) VALUES (1) ON CONFLICT DO NOTHING": "t: an insert that skips or replaces an existing row",
+		"INSERT INTO t VALUES (1)":                            "t: an insert without a list of columns",
+		"UPDATE t SET n = lower($1) WHERE id = 7":             "t: an update that computes n in SQL",
+		"UPDATE t SET (n) = (1) WHERE id = 7":                 "t: an update that computes n in SQL",
+		"WITH c AS (SELECT 1) UPDATE t SET n = 1 FROM c":      "t: an update whose rows no equality identifies",
+		"WITH d AS (DELETE FROM u) INSERT INTO t SELECT 1":    "u: DELETE, t: INSERT … SELECT",
+	} {
+		rows := lockcheck.NewRows([]lockcheck.Exemption{{Table: "audit"}, {Table: "t", Columns: []string{"seen"}}})
+		err := work(rows, "p1", text)
+		var got []string
+		for _, u := range rows.Unjudged() {
+			got = append(got, u.Table+": "+u.Why)
+		}
+		if err != nil || strings.Join(got, ", ") != want {
+			t.Errorf("%s: got %q and %v, want %q", text, got, err, want)
+		}
+	}
+}
+
 func TestRowsLeavesOneProcessToItsOwnMutex(t *testing.T) {
 	rows := lockcheck.NewRows(nil)
 	for range 2 {
@@ -201,7 +245,7 @@ func TestRowsLeavesOneProcessToItsOwnMutex(t *testing.T) {
 
 // A database may accept any text, so none may cause a panic.
 func FuzzRun(f *testing.F) {
-	for _, text := range []string{getSet, number, "UPDATE", "INSERT VALUES ,", "INSERT UPDATE", "SELECT ( . ) . FROM", "update t set = where in and - and . . ."} {
+	for _, text := range []string{getSet, number, "UPDATE", "WITH", "WITH a AS (), AS (WITH) INSERT", "INSERT VALUES ,", "INSERT UPDATE", "SELECT ( . ) . FROM", "update t set = where in and - and . . ."} {
 		f.Add(text)
 	}
 	f.Fuzz(func(_ *testing.T, text string) {

@@ -72,13 +72,34 @@ func (s *Session) Run(st Statement, by Caller) (err error) {
 		case first.is("begin", "start", "set", "rollback"):
 			s.control(text)
 		case st.Foreign:
-		case first.is("select") || first.is("with") && text.has("select"):
-			s.noteLocks(text)
-			s.noteReads(text, st, by)
 		default:
-			s.noteLocks(text)
-			err = cmp.Or(err, s.noteChanges(arguments(st.Args).changes(text), st, by))
+			err = cmp.Or(err, s.noteStatement(text, st, by))
 		}
+	}
+	return err
+}
+
+// noteStatement notes the writes before the reads, because no value of the service comes from a read of the same statement.
+func (s *Session) noteStatement(text tokens, st Statement, by Caller) (err error) {
+	s.noteLocks(text)
+	var queries []query
+	if text[0].is("select", "with") {
+		queries = slices.DeleteFunc(arguments(st.Args).queries(text), func(q query) bool { return q.tables == nil })
+	}
+	for _, q := range queries {
+		if q.locksRows() {
+			s.lockRows(q.tables[0], q.where.equal)
+		}
+	}
+	all := parts(text)
+	main := all[len(all)-1]
+	for _, p := range all {
+		changes := arguments(st.Args).changes(p.text)
+		s.rows.noteUnjudged(p.text, changes, by)
+		err = cmp.Or(err, s.noteChanges(changes, p.changesRows(main, st.Rows), by))
+	}
+	if text.has("select") {
+		s.noteReads(queries, st, by)
 	}
 	return err
 }
@@ -133,14 +154,8 @@ func (s *Session) lockRows(table string, key values) {
 	}
 }
 
-func (s *Session) noteReads(text tokens, st Statement, by Caller) {
-	for _, q := range arguments(st.Args).queries(text) {
-		if q.tables == nil {
-			continue
-		}
-		if q.locksRows() {
-			s.lockRows(q.tables[0], q.where.equal)
-		}
+func (s *Session) noteReads(queries []query, st Statement, by Caller) {
+	for _, q := range queries {
 		r := &read{query: q, by: by, tx: s.tx, found: st.Rows > 0, used: map[string]bool{}}
 		if s.tx != nil {
 			r.rowLocks, s.tx.reads = slices.Clip(s.tx.rowLocks), append(s.tx.reads, r)
@@ -150,11 +165,11 @@ func (s *Session) noteReads(text tokens, st Statement, by Caller) {
 	}
 }
 
-func (s *Session) noteChanges(changes []change, st Statement, by Caller) (err error) {
+func (s *Session) noteChanges(changes []change, changesRows bool, by Caller) (err error) {
 	for _, c := range changes {
 		var writes []*write
 		switch {
-		case st.Rows == 0 || s.advisory:
+		case !changesRows || s.advisory:
 		case c.inserted != nil:
 			writes = s.inserts(c, by)
 		case !c.vague:

@@ -31,7 +31,7 @@ type token struct {
 
 type tokens []token
 
-var lexeme = regexp.MustCompile(`(?s)--[^\n]*|/\*.*?\*/|::\s*\w+|'(?:[^']|'')*'|"[^"]*"|` + "`[^`]*`" +
+var lexeme = regexp.MustCompile(`(?s)--[^\n]*|/\*.*?\*/|::\s*\w+(?:\([\d, ]+\))?(?:\[\])*|'(?:[^']|'')*'|"[^"]*"|` + "`[^`]*`" +
 	`|\$\$.*?\$\$|\?\d*|[$:@]\w+|\d+(?:\.\d+)?|[\pL_][\pL\d_$]*|[<>!]=|<>|\S`)
 
 // lexer reads the lexemes of a text, without comments and casts.
@@ -157,4 +157,8 @@ func (ts tokens) mentions(names ...string) bool {
 	return slices.ContainsFunc(ts, func(t token) bool {
 		return t.isName() && slices.Contains(names, t.text) || t.inner.mentions(names...)
 	})
+}
+
+func (ts tokens) hasParameter() bool {
+	return slices.ContainsFunc(ts, func(t token) bool { return t.kind == parameter || t.inner.hasParameter() })
 }

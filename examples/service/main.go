@@ -36,6 +36,11 @@ func main() {
 	}
 }
 
+// lockConfig is a variable, so that a test can replace it.
+var lockConfig = func(driver, source string) embed.Config {
+	return embed.Config{Arbiter: arbiter.OpenSQL(driver, source, "billing"), Logger: slog.Default()}
+}
+
 // run serves until ctx ends, or something fails.
 func run(ctx context.Context) error {
 	driver, source, dialect, err := parseDatabaseURL(os.Getenv("DATABASE_URL"))
@@ -50,8 +55,7 @@ func run(ctx context.Context) error {
 	db.SetMaxOpenConns(20)
 	fenced := fence.NewDB(db, dialect, fence.SingleCommit())
 
-	cfg := embed.Config{Arbiter: arbiter.OpenSQL(driver, source, "billing"), Logger: slog.Default()}
-	return embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
+	return embed.Run(ctx, lockConfig(driver, source), func(ctx context.Context, member *embed.Member) error {
 		return listenAndServe(ctx, member, service{member.Client(), fenced, mockProvider{}})
 	})
 }

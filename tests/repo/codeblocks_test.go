@@ -33,6 +33,8 @@ var claims = []claim{
 	{page: "docs/guides/testing.md", language: "text", file: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", source: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
 	{page: "docs/guides/testing.md", source: "examples/service/api_test.go", test: "TestAnswers"},
+	{page: "docs/guides/testing.md", source: "examples/service/main.go", file: "examples/service/main_test.go", test: "TestRunMigratesUnderALock"},
+	{page: "docs/guides/testing.md", source: "examples/service/main_test.go", test: "TestRunMigratesUnderALock"},
 	{page: "docs/reference/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},
 	{page: "docs/guides/fixed-members.md", source: "embed/example_pages_test.go", test: "TestProgramOfFixedMembers"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/main.go", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongFirstStepsPage"},

@@ -45,6 +45,8 @@ var claims = []claim{
 	{page: "docs/guides/fencing.md", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
 	{page: "docs/guides/published-api.md", source: "examples/published/main.go", file: "examples/published/main_test.go", test: "TestProgram"},
 	{page: "docs/guides/published-api.md", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongPublishedAPIPage"},
+	{page: "docs/guides/remote.md", source: "examples/remote/main.go", file: "examples/remote/main_test.go", test: "TestProgramSurvivesARolloutAndATakeover"},
+	{page: "docs/guides/remote.md", file: "cmd/raftlock/doc_remote_linux_test.go", test: "TestRemotePageIssuesWhatTheManifestMounts"},
 	{page: "docs/guides/locks.md", source: "examples/recipes/recipes.go", file: "examples/recipes/recipes_test.go", test: "TestReserveInterruptsNoWorkInABacklog"},
 	{page: "docs/guides/shell.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestShellRecipes"},
 	{page: "docs/guides/stores.md", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},

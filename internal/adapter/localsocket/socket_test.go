@@ -55,7 +55,7 @@ func TestPlaceThatOthersCanEnterIsNotUsed(t *testing.T) {
 		unusable = append(unusable, foreign)
 	}
 	if _, err := Listen(unusable); err == nil || !strings.Contains(err.Error(), "0700") {
-		t.Errorf("Listen: %v", err)
+		t.Fatalf("Listen: %v", err)
 	}
 	if found := Find(t.Context(), unusable); len(found) > 0 {
 		t.Errorf("found %+v", found)

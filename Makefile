@@ -100,8 +100,8 @@ one-call-table: ## the same and more, with embed.Run, no setting and a network n
 		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
 
 .PHONY: arbiter-cost
-arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 6 minutes)
-	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestArbiterCost$$' . -servers -arbiter.cost 1m
+arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 24 minutes)
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 40m -run '^TestArbiterCost$$' . -servers -arbiter.cost 5m
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll this version out over two releases with an arbiter and one without, and back (Linux, PostgreSQL, 12 minutes)

@@ -13,7 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 )
 
-// startWithPolicy is the program that docs/guides/security.md shows.
+// startWithPolicy is the program that the documentation of package access shows.
 func startWithPolicy(ctx context.Context, cfg embed.Config, logger, audit *slog.Logger) (*embed.Member, error) {
 	files := embed.TLSFiles{Cert: "n1.pem", Key: "n1.key", CA: "ca.pem"}
 	cfg.PeerTLSFiles, cfg.PeerCheck, cfg.ClientTLSFiles = files, embed.PeerCheckName, files
@@ -26,7 +26,7 @@ func startWithPolicy(ctx context.Context, cfg embed.Config, logger, audit *slog.
 	return embed.Start(ctx, cfg)
 }
 
-func TestProgramOfTheSecurityPage(t *testing.T) {
+func TestPolicyFromCodeApplies(t *testing.T) {
 	must := (&guarded{site: &site{tb: t}}).must
 
 	t.Chdir(t.TempDir())

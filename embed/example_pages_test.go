@@ -4,18 +4,13 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
-	"net/http/httptest"
 	"sync"
 	"testing"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
-	"github.com/raftlock/raftlock/prommetrics"
 )
 
 // startInstance is the program of docs/guides/fixed-members.md.
@@ -79,22 +74,5 @@ func TestProgramOfFixedMembers(t *testing.T) {
 	}, client.WithClientID("n4"), client.WithTTL(patience))
 	if err != nil {
 		t.Error(err)
-	}
-}
-
-func TestProgramOfTheMonitoringPage(t *testing.T) {
-	t.Parallel()
-	member, mux, registry := openMember(t, newSite(t, "n1").config("n1")), http.NewServeMux(), prometheus.NewRegistry()
-
-	mux.Handle("/locks", member.StatusHandler())
-	registry.MustRegister(prommetrics.NewMember(member), prommetrics.NewPrefixedGRPC(member), prommetrics.NewJobs(member.Client()))
-
-	request, answer := httptest.NewRequest("GET", "http://localhost/locks?format=json", nil), httptest.NewRecorder()
-	request.RemoteAddr = here
-	if mux.ServeHTTP(answer, request); answer.Code != http.StatusOK {
-		t.Errorf("the page has status %d", answer.Code)
-	}
-	if families, err := registry.Gather(); err != nil || len(families) == 0 {
-		t.Errorf("%d metrics: %v", len(families), err)
 	}
 }

@@ -109,11 +109,7 @@ func TestLongFirstStepsPage(t *testing.T) {
 	if len(blocks) != 4 {
 		t.Fatalf("the page has %d shell blocks, and the test knows 4", len(blocks))
 	}
-	program := filepath.Join(t.TempDir(), "service") // go run would write its data into the checkout
-	if out, err := exec.CommandContext(t.Context(), "go", "-C", "../../examples/service", "build", "-ldflags=-w", "-o", program).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	setup := fmt.Sprintf("ln -s %q service", program) + serviceShows
+	setup := fmt.Sprintf("ln -s %q service", buildService(t)) + serviceShows
 	setup += "unset KUBERNETES_SERVICE_HOST\n"
 	// The command gets a known port and secret.
 	const defaults = "export API_ADDR=127.0.0.1:8080 ADMIN_ADDR=127.0.0.1:8081 XDG_CACHE_HOME=$PWD/cache\n" +

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -79,13 +80,15 @@ func restorePod(t *testing.T, arbiter bool) string {
 }
 
 // One cluster makes a backup, loses two voters, and then all disks: on machines, in pods, and in pods with an arbiter.
-func TestLongOperationsAndDisastersPages(t *testing.T) {
+func TestLongDisastersPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()
-	operations, blocks := shellBlocks(t, "../../docs/guides/operations.md"), shellBlocks(t, "../../docs/guides/disasters.md")
-	if len(blocks) != 7 {
-		t.Fatalf("disasters.md has %d shell blocks, and the test knows 7", len(blocks))
+	blocks := shellBlocks(t, "../../docs/guides/disasters.md")
+	if len(blocks) != 8 {
+		t.Fatalf("disasters.md has %d shell blocks, and the test knows 8", len(blocks))
 	}
+	operations := append(shellBlocksIn(sectionOf(t, "../../docs/guides/join.md", "Operations")), blocks[2])
+	blocks = slices.Delete(blocks, 2, 3) // the backup is made first
 	script := joined + withRetries(strings.Join(operations, "")) + "lose 2 3\n" +
 		"until " + strings.TrimSpace(blocks[0]) + " 2>&1 | grep -e --gone | grep 10.0.0.2:7101; do sleep 0.2; done\n" +
 		withRetries(blocks[1]) + rejoined + "lose 1 2 3\n" +

@@ -449,15 +449,6 @@ func wantInOutput(t *testing.T, output string, patterns ...string) {
 	}
 }
 
-func TestLongSecurityPage(t *testing.T) {
-	testsize.LongOnly(t)
-	t.Parallel()
-	wantInOutput(t, runOnThreeMembers(t, shellBlocksIn(sectionOf(t, "../../docs/guides/security.md", "Permissions"))),
-		`\nallowed\nrefused\nreleased invoices/8, which billing::`,
-		`"msg":"force",.*"identity":"oncall","from":"127.0.0.1:\d+",.*"lock":"invoices/8","holder":"billing::.*"reason":"it hangs","result":"done"`,
-		`\nrefused\n$`, `"billing" lacks the permission "lock" for the lock "payroll"`, `does not accept the caller "billing"`)
-}
-
 func TestLongCertificatesPage(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Parallel()

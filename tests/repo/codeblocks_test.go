@@ -67,15 +67,16 @@ var claims = []claim{
 	{page: "docs/guides/http.md", source: "examples/http/counter.mjs", file: "examples/http/workers_test.go", test: "TestLongExamples"},
 	{page: "docs/guides/join.md", section: "On a laptop", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongJoinPageRunsOneInstanceAndThreeTwice"},
 	{page: "docs/guides/join.md", section: "systemd", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongJoinPage"},
-	{page: "docs/guides/operations.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
-	{page: "docs/guides/disasters.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongOperationsAndDisastersPages"},
+	{page: "docs/guides/join.md", section: "Operations", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongDisastersPage"},
+	{page: "docs/guides/operations.md", file: "cmd/raftlock/doc_operations_linux_test.go", test: "TestLongOperatingPages"},
+	{page: "docs/guides/disasters.md", file: "cmd/raftlock/doc_join_linux_test.go", test: "TestLongDisastersPage"},
 	{page: "docs/guides/fixed-members.md", section: "Deployment", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDeploymentPage"},
 	{page: "docs/guides/fixed-members.md", section: "Disaster recovery", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongFixedDisastersPage"},
 	{page: "docs/guides/certificates.md", section: "Certificate files", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongCertificatesPage"},
-	{page: "docs/guides/security.md", section: "Permissions", file: "cmd/raftlock/doc_linux_test.go", test: "TestLongSecurityPage"},
-	{page: "docs/guides/security.md", source: "embed/example_access_test.go", test: "TestProgramOfTheSecurityPage"},
-	{page: "docs/guides/monitoring.md", source: "embed/example_pages_test.go", test: "TestProgramOfTheMonitoringPage"},
-	{page: "docs/guides/monitoring.md", source: "embed/login_test.go", test: "TestLoginNamesTheCallerForThePolicy"},
+	{page: "docs/guides/security.md", section: "The cluster secret", file: "cmd/raftlock/doc_operations_linux_test.go", test: "TestLongOperatingPages"},
+	{page: "docs/guides/security.md", section: "Permissions", file: "cmd/raftlock/doc_operations_linux_test.go", test: "TestLongOperatingPages"},
+	{page: "docs/guides/monitoring.md", source: "examples/service/admin_test.go", test: "TestProgramOfTheMonitoringPage"},
+	{page: "docs/guides/monitoring.md", language: "yaml", file: "cmd/raftlock/doc_operations_linux_test.go", test: "TestLongOperatingPages"},
 }
 
 var indentation = regexp.MustCompile(`(?m)^\t+`)

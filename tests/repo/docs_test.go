@@ -106,6 +106,7 @@ func documents(t *testing.T) (all []string) {
 
 var (
 	linkPattern    = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
+	anchorTag      = regexp.MustCompile(`<a id="([^"]+)"></a>`)
 	headingPattern = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnchor    = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`) // a link counts with its text only
 )
@@ -127,11 +128,14 @@ func section(t *testing.T, name, heading string) string {
 	return text
 }
 
-// anchors returns the anchors that GitHub gives to the headings of a document.
+// anchors returns the anchors that GitHub gives to the headings of a document, and those that moved sections have left.
 func anchors(t *testing.T, name string) (all []string) {
 	t.Helper()
 	for _, heading := range headingPattern.FindAllStringSubmatch(prose(t, name), -1) {
 		all = append(all, strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(heading[1]), ""), " ", "-"))
+	}
+	for _, tag := range anchorTag.FindAllStringSubmatch(prose(t, name), -1) {
+		all = append(all, tag[1])
 	}
 	return all
 }
@@ -179,6 +183,22 @@ func TestPagesThatReleasedMessagesNameExist(t *testing.T) {
 		"guides/disasters guides/fixed-members guides/join guides/monitoring guides/security") {
 		if !slices.Contains(documents(t), "docs/"+page+".md") {
 			t.Errorf("docs/%s.md is gone", page)
+		}
+	}
+}
+
+// Bookmarks, runbooks and the texts of released builds point to these sections. If one moves,
+// leave an <a id="…"></a> beside a link to its new place.
+func TestReleasedAnchorsExist(t *testing.T) {
+	released := readText(t, "testdata/released-anchors.txt")
+	t.Chdir(moduleRoot)
+	for line := range strings.Lines(released) {
+		fields := strings.Fields(line)
+		page, current := fields[0], anchors(t, fields[0])
+		for _, anchor := range fields[1:] {
+			if !slices.Contains(current, anchor) {
+				t.Errorf("%s#%s is gone", page, anchor)
+			}
 		}
 	}
 }
@@ -246,11 +266,14 @@ var (
 
 // TestTroubleshootingMentions checks that the code has each error and log line in the
 // first column of docs/guides/troubleshooting.md, and each that its prose says is logged.
-// An ellipsis stands for a part that varies.
+// The same goes for the messages of the other deployments. An ellipsis stands for a part that varies.
 func TestTroubleshootingMentions(t *testing.T) {
 	t.Chdir(moduleRoot)
 	literals := productStrings(t)
 	page := readText(t, "docs/guides/troubleshooting.md")
+	for _, other := range []string{"join", "fixed-members", "servers", "certificates"} {
+		page += section(t, "docs/guides/"+other+".md", "Messages")
+	}
 	cells, logged := quotedCell.FindAllStringSubmatch(page, -1), quotedLog.FindAllStringSubmatch(page, -1)
 	if len(cells) == 0 || len(logged) == 0 {
 		t.Fatal("docs/guides/troubleshooting.md quotes nothing")
@@ -259,7 +282,7 @@ func TestTroubleshootingMentions(t *testing.T) {
 		for _, quote := range quotedText.FindAllStringSubmatch(cell[1], -1) {
 			for part := range strings.SplitSeq(quote[1], "…") {
 				if !strings.Contains(literals, strings.TrimSpace(part)) {
-					t.Errorf("docs/guides/troubleshooting.md quotes %q, but no string in the code has %q", quote[1], part)
+					t.Errorf("a guide quotes %q, but no string in the code has %q", quote[1], part)
 				}
 			}
 		}

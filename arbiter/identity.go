@@ -16,21 +16,23 @@ import (
 // microseconds, the best first. They are columns of the read, because a pooler may send another statement to another
 // server. The server builds the text, so it does not depend on the driver or on a session's settings.
 //
-// A server that does not sync its commits can lose some in a crash, so its start time is part of its
-// identity. The same goes for one that cannot tell a restart from a failover. In PostgreSQL, the identity
-// also has the table's own ID, which changes when a dump is restored over it.
+// A server that does not sync its commits can lose some in a crash. So its identity has the time of its last
+// crash, or in MySQL that of its start. One that cannot tell a restart from a failover has its start, too.
+// In PostgreSQL, the identity also has the table's own ID, which changes when a dump is restored over it.
 func identityColumns(dialect fence.Dialect, table string) []string {
 	switch dialect {
 	case fence.PostgreSQL:
 		const (
 			started = `(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint`
 			clock   = `, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint AS t, `
+			// A crash discards the statistics, and a clean shutdown keeps them.
+			crashed = `coalesce((extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()) * 1000000)::bigint, ` + started + `)`
 			// The timeline in the control file lags behind a promotion.
 			timeline = `(pg_control_system()).system_identifier::text || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8)`
 		)
 		rest := ` || '/' || pg_typeof(NULL::` + table + `)::oid::text AS p` + clock + started + ` AS s`
 		return []string{
-			timeline + ` || CASE current_setting('fsync') WHEN 'on' THEN '' ELSE '/' || ` + started + `::text END` + rest,
+			timeline + ` || CASE current_setting('fsync') WHEN 'on' THEN '' ELSE '/' || ` + crashed + `::text END` + rest,
 			started + `::text` + rest,
 			`NULL AS p` + clock + `NULL AS s`,
 		}

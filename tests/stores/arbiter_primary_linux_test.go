@@ -77,7 +77,11 @@ func TestPrimaryOfPostgreSQL(t *testing.T) {
 	unsynced := primaryOf(t, "pgx", app)
 	crash()
 	crash = start("off")
-	wantPrimary(t, "in a crash without fsync", unsynced, primaryOf(t, "pgx", app), false)
+	recovered := primaryOf(t, "pgx", app)
+	wantPrimary(t, "in a crash without fsync", unsynced, recovered, false)
+	s.run(bin+"pg_ctl", "stop", "-D", "data", "-m", "fast")
+	crash = start("off")
+	wantPrimary(t, "in a clean restart without fsync", recovered, primaryOf(t, "pgx", app), true)
 	crash()
 
 	crash = start("on")

@@ -1,18 +1,15 @@
 package instance
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"fmt"
 
+	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/join/protocol"
-	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
 // Without Join, an instance on two networks cannot know on which one the others reach it. So the first
 // voter chooses, and each newcomer takes the network of the record's writer. While the first voter is
-// alone, it also writes its other address beside the record. A newcomer that reaches only that one
+// alone, it also writes its other address into the record. A newcomer that reaches only that one
 // takes this detour, and asks the voter to move there.
 
 // Addresses are what an instance advertises. Other is a second peer address, on another network, or "".
@@ -50,8 +47,8 @@ func (in *Instance) resumeAddress(last string) {
 	}
 }
 
-// chooseAddress follows each answer of the arbiter, so it comes before any write. data is the stored record.
-func (in *Instance) chooseAddress(ctx context.Context, data []byte) {
+// chooseAddress follows each answer of the arbiter, so it comes before any write. read is nil if the record is missing or foreign.
+func (in *Instance) chooseAddress(ctx context.Context, read *mandate.Record) {
 	if in.cfg.Locator == nil {
 		return
 	}
@@ -59,7 +56,10 @@ func (in *Instance) chooseAddress(ctx context.Context, data []byte) {
 	defer in.locating.Unlock()
 	k := in.currentState()
 	if k.seat == nil {
-		k.location.writersOther = otherAddressIn(data)
+		k.location.writersOther = ""
+		if read != nil {
+			k.location.writersOther = read.WriterAlsoAt
+		}
 		in.update(func(now *knowledge) { now.location.writersOther = k.location.writersOther })
 	}
 	var peer string
@@ -126,23 +126,10 @@ func (in *Instance) serveDetour(addr string) *protocol.Message {
 	return in.message()
 }
 
-// otherAddressKey is an optional key in the record's envelope. It is only a hint, and TLS checks who answers there.
-const otherAddressKey = "writer_also_at"
-
-// withOtherAddress adds the key after the format. The end of a record must stay the same, because it has the secret.
-func (in *Instance) withOtherAddress(data []byte, writer string) []byte {
-	k := in.currentState()
-	if k.location.other == "" || writer != k.Address || !k.isOnlyVoter() {
-		return data
-	}
-	format, rest, _ := bytes.Cut(data, []byte(","))
-	return fmt.Appendf(nil, "%s,%q:%q,%s", format, otherAddressKey, k.location.other, rest)
-}
-
-func otherAddressIn(data []byte) (addr string) {
-	var envelope map[string]json.RawMessage
-	if json.Unmarshal(data, &envelope) != nil || json.Unmarshal(envelope[otherAddressKey], &addr) != nil || len(addr) > membership.MaxAddressBytes {
+// otherAddress is Record.WriterAlsoAt for this instance's next write.
+func (k *knowledge) otherAddress() string {
+	if !k.isOnlyVoter() {
 		return ""
 	}
-	return addr
+	return k.location.other
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/internal/base/chans"
-	"github.com/raftlock/raftlock/internal/join/autopilot"
 )
 
 // twoNetworks is a host with the addresses "db.HOST:1" and "lan.HOST:1". It prefers the first.
@@ -77,19 +76,4 @@ func TestVoterThatOthersDependOnDoesNotMove(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestOtherAddressKeepsItsKey(t *testing.T) {
-	in := new(Instance)
-	in.mu.Name, in.mu.Address, in.mu.location.other = "a", "10.0.0.7:7101", "198.51.100.7:7101"
-	in.mu.view.Seats = []autopilot.Seat{{Name: "a", Voter: true}}
-	const stored = `{"raftlock_arbiter":1,"writer_also_at":"198.51.100.7:7101","record":{},"secret":"s"}`
-	if got := in.withOtherAddress([]byte(`{"raftlock_arbiter":1,"record":{},"secret":"s"}`), in.address()); string(got) != stored {
-		t.Errorf("it writes %s", got)
-	}
-	for data, want := range map[string]string{stored: "198.51.100.7:7101", `{"writer_also_at":7}`: "", "{": "", "": ""} {
-		if got := otherAddressIn([]byte(data)); got != want {
-			t.Errorf("it reads %q in %s", got, data)
-		}
-	}
 }

@@ -50,7 +50,7 @@ func (in *Instance) loadRecord(ctx context.Context) (got read, err error) {
 		got.Record = r
 	}
 	if err == nil || got.Foreign != nil {
-		in.chooseAddress(ctx, data)
+		in.chooseAddress(ctx, got.Record)
 	}
 	if named, ok := in.cfg.Arbiter.(fmt.Stringer); ok && err != nil && data != nil { // a store names itself in its own errors
 		err = fmt.Errorf("%v: %w", named, err)
@@ -114,7 +114,9 @@ func (in *Instance) swap(ctx context.Context, after *read, next *mandate.Record)
 
 // write makes next the successor of the record that was read.
 func (in *Instance) write(ctx context.Context, after *read, next *mandate.Record) error {
-	next.Sequence, next.Writer, next.Nonce = next.Sequence+1, in.address(), startup.RandomID()
+	k := in.currentState()
+	next.Sequence, next.Nonce = next.Sequence+1, startup.RandomID()
+	next.Writer, next.WriterAlsoAt = k.Address, k.otherAddress()
 	next.Written, next.Noticed = after.From.Stamp(fmt.Sprintf("%.64s", in.cfg.Host)), mandate.Stamp{}
 	if in.cfg.Secret != nil {
 		next.Secret = in.cfg.Secret.ToStore(next.Secret)
@@ -132,7 +134,7 @@ func (in *Instance) put(ctx context.Context, version string, r *mandate.Record) 
 	if err != nil {
 		return err
 	}
-	return in.cfg.Arbiter.Swap(ctx, version, in.withOtherAddress(data, r.Writer))
+	return in.cfg.Arbiter.Swap(ctx, version, data)
 }
 
 func (in *Instance) closeArbiter() error {

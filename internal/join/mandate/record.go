@@ -30,6 +30,8 @@ type Record struct {
 	// Sequence counts the writes, and shows a rollback. Writer is the address of the last one.
 	Sequence uint64 `json:"sequence"`
 	Writer   string `json:"writer"`
+	// WriterAlsoAt is the writer's address on a second network, while it is the only voter.
+	WriterAlsoAt string `json:"writer_also_at,omitempty"`
 	// Nonce makes each write differ from all others, also after a rollback.
 	Nonce uint64 `json:"nonce,string"`
 	// Written is the reading that came before this write. Noticed is the first reading on a primary for which

@@ -106,6 +106,7 @@ func TestRecordOfVersion2(t *testing.T) {
 // Its envelope has format 1, so that older builds read it.
 func TestRecordOfVersion3(t *testing.T) {
 	want := recordOf(200, 9, func(r *Record) {
+		r.WriterAlsoAt = "198.51.100.7:7101"
 		r.Written = Stamp{Version: 1, Primary: "first", Time: 1_800_000_000_001, Wall: 1_800_000_000_002, Host: "billing-1"}
 		r.Noticed = Stamp{Version: 1, Primary: "second", Time: 1_800_000_000_003, Wall: 1_800_000_000_004}
 		r.Work = workcopy.Copy{LeftOut: 5, Apart: &workcopy.Apart{Term: 6, Now: 7_000_000_000}}

@@ -47,11 +47,11 @@ func (r *Replica) noteStanding() {
 }
 
 // IsQuiet reports whether ticks and heartbeats cannot make a turn long: there is no entry to apply,
-// and no call to end.
+// no call to end, and no long run queue.
 func (r *Replica) IsQuiet() bool {
 	last, _ := r.log.LastIndex() // never fails in memory
 	calls := len(r.waiters.attached) + len(r.waiters.forwarded) + len(r.forwards.away) + len(r.forwards.parted)
-	return r.applied == last && calls == 0 && r.Idle()
+	return r.applied == last && calls == 0 && r.Idle() && r.Allowance() == 0
 }
 
 // Pulse returns a leader's heartbeats, or a follower's answer to one. The owner sends them at

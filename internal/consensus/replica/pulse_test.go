@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // A renewal may lie unread at a leader in a long turn. The next leader must not count that time.
@@ -86,5 +88,29 @@ func TestCandidateHasNoPulse(t *testing.T) {
 	l.turn(candidate, 0)
 	if messages := candidate.r.Pulse(); candidate.r.role != raft.StateCandidate || len(messages) > 0 {
 		t.Errorf("it is %v, and sends %v", candidate.r.role, messages)
+	}
+}
+
+func TestOnlyAMemberWithNothingToDoIsQuiet(t *testing.T) {
+	l, leader, follower := settledCluster(t)
+	if !leader.r.IsQuiet() || !follower.r.IsQuiet() {
+		t.Error("an idle cluster needs the pulse")
+	}
+	l.submit(leader, acquireOf("a", "holder"))
+	if l.settle(); follower.r.IsQuiet() {
+		t.Error("a follower is quiet although a heartbeat will commit an entry")
+	}
+	wait := acquireOf("a", "waiter")
+	wait.Wait, wait.Timeout = true, command.Span(time.Minute)
+	l.submit(follower, wait)
+	if l.pass(testElection); leader.r.IsQuiet() || follower.r.IsQuiet() {
+		t.Error("a member is quiet although it may have to end a wait")
+	}
+	other := l.nodes[2].r
+	if !other.IsQuiet() {
+		t.Error("a follower without calls needs the pulse")
+	}
+	if other.SetDelay(testDelay); other.IsQuiet() {
+		t.Error("a busy member is quiet")
 	}
 }

@@ -37,6 +37,7 @@ func InSchema(store Store, schema string) Store {
 	}
 	s := newSQLStore(from.pool, from.name)
 	s.dialect, s.local, s.invalid, s.schema = from.dialect, from.local, from.invalid, schema
+	s.server = from.server
 	if from.location != "" {
 		s.location = fmt.Sprintf("%.16x", sha256.Sum256([]byte(from.location+schema)))
 	}
@@ -54,7 +55,7 @@ type layout struct {
 	current  string   // where this session finds or creates the table
 	home     string   // where it would without any SET; "" if unknown
 	path     []string // all schemas in which this session looks
-	standard []string // those in which a session looks if nothing sets its path
+	standard []string // those in which a session looks if its data source sets no path
 	changed  bool     // a statement has changed where this session looks
 	named    bool     // the connection's settings name home
 	tables   []string // the schemas with a table that the user may read
@@ -120,8 +121,8 @@ func (l layout) check(from origin, hasRow func(schema string) (bool, error)) (er
 			return err
 		}
 		if found {
-			return fmt.Errorf("%w: this connection selects %s, but a row of this name is in %s; name this cluster's schema with arbiter.InSchema"+
-				" (if the cluster runs, the one whose row keeps changing), or delete a row that is left over", errAmbiguous, l.current, other)
+			return fmt.Errorf("%w: this connection selects %s, but a row of this name is in %s; if that row is another environment's,"+
+				" use arbiter.InSchema(store, %[2]s), or another name; if it is this cluster's, use arbiter.InSchema(store, %[3]s)", errAmbiguous, l.current, other)
 		}
 	}
 	return nil
@@ -144,7 +145,12 @@ func (l layout) rivals(from origin, currentHasRow bool) []string {
 
 func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 	// One statement, because a pooler may send the next to another session. SET does not change reset_val.
-	const query = `SELECT s.setting, s.reset_val, s.boot_val, current_user::text, session_user::text, n.nspname::text, c.oid IS NOT NULL,
+	// The paths of the role and the database count as standard ones, because the data source's path hides them.
+	const query = `SELECT s.setting, s.reset_val, s.boot_val,
+		(SELECT coalesce(string_agg(substr(stored, 13), ','), '') FROM pg_catalog.pg_db_role_setting, unnest(setconfig) AS stored
+			WHERE left(stored, 12) = 'search_path=' AND (setrole = 0 OR pg_get_userbyid(setrole) = session_user)
+			AND setdatabase IN (0, (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database()))),
+		current_user::text, session_user::text, n.nspname::text, c.oid IS NOT NULL,
 		coalesce(has_table_privilege(c.oid, 'SELECT') OR has_table_privilege(session_user, c.oid, 'SELECT'), false)
 		FROM pg_catalog.pg_settings s, pg_catalog.pg_namespace n
 		LEFT JOIN pg_catalog.pg_class c ON c.relnamespace = n.oid AND c.relname = '` + tableName + `' AND c.relpersistence <> 't'
@@ -156,12 +162,12 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 		return l, err
 	}
 	defer rows.Close()
-	var path, defaultPath, builtInPath, role, login string
+	var path, defaultPath, builtInPath, storedPaths, role, login string
 	hasTable := map[string]bool{} // of each schema that the user may enter
 	for rows.Next() {
 		var schema string
 		var exists, readable bool
-		if err := rows.Scan(&path, &defaultPath, &builtInPath, &role, &login, &schema, &exists, &readable); err != nil {
+		if err := rows.Scan(&path, &defaultPath, &builtInPath, &storedPaths, &role, &login, &schema, &exists, &readable); err != nil {
 			return l, err
 		}
 		schema = quote(schema, `"`)
@@ -171,7 +177,7 @@ func postgresLayout(ctx context.Context, conn *sql.Conn) (layout, error) {
 		}
 	}
 	l.home, l.current = search(defaultPath, login, hasTable), search(path, role, hasTable)
-	l.path, l.standard = schemasOf(path, role), schemasOf(builtInPath, login)
+	l.path, l.standard = schemasOf(path, role), schemasOf(builtInPath+","+storedPaths, login)
 	l.changed = path != defaultPath || l.current != l.home
 	l.named = defaultPath != builtInPath
 	return l, rows.Err()

@@ -20,11 +20,14 @@ func TestRouteNamesTheHostOfTheSource(t *testing.T) {
 		"password='a host=secret' host=db dbname=shop":     "db",
 		"app:tcp(secret)@tcp(10.0.0.5:3306)/shop":          "10.0.0.5",
 	} {
-		store := arbiter.OpenSQL("echo", source, "billing").(interface {
-			Route(context.Context) (client, server string)
-		})
-		if client, server := store.Route(ended); client != "" || server != want {
-			t.Errorf("%s: client %q, server %q", source, client, server)
+		plain := arbiter.OpenSQL("echo", source, "billing")
+		for _, store := range []arbiter.Store{plain, arbiter.InSchema(plain, "app")} {
+			client, server := store.(interface {
+				Route(context.Context) (client, server string)
+			}).Route(ended)
+			if client != "" || server != want {
+				t.Errorf("%s: client %q, server %q", source, client, server)
+			}
 		}
 	}
 }

@@ -241,6 +241,8 @@ func (s schemas) checkOneRecord() {
 		s.wantRecordIn("app", pgx("app"))
 		s.wantRecordIn("app", bun("app"))
 	}
+	s.reset("app+") // where it has the row with bun's driver, if the role has a path
+	s.wantAmbiguous(arbiter.OpenSQL("pgx", s.source+" user=owner search_path=acme", "billing"))
 	s.reset("public+", "app+")
 	s.wantRecordIn("app", pgx("app"))
 	s.wantAmbiguous(bun("app"))

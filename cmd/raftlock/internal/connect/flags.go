@@ -71,7 +71,7 @@ func (c *Flags) Config() (client.Config, error) {
 	cfg.RequestTimeout = c.Timeout()
 	cfg.Endpoints = parse.List(strings.Join(c.endpoints, ","))
 	if c.local != nil {
-		switch instance, err := c.local.choose(cfg.RequestTimeout); {
+		switch instance, err := c.local.choose(cfg.RequestTimeout, c.choosesSecurity()); {
 		case err != nil:
 			return client.Config{}, err
 		case instance == nil:

@@ -37,12 +37,12 @@ func (c *Flags) RegisterLocal(cmd *cobra.Command) {
 }
 
 // choose returns nil if the command uses --endpoints, or their default.
-func (s *localSearch) choose(timeout time.Duration) (*localsocket.Instance, error) {
+func (s *localSearch) choose(timeout time.Duration, hasCredentials bool) (*localsocket.Instance, error) {
 	endpoints := s.cmd.Flags().Lookup("endpoints")
 	if endpoints.Changed && s.name != "" {
 		return nil, exit.Misuse("--local cannot be used with --endpoints or RAFTLOCK_ENDPOINTS")
 	}
-	if endpoints.Changed {
+	if endpoints.Changed || hasCredentials && s.name == "" && acceptsConnections(s.server) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(s.cmd.Context(), min(timeout, greetLimit))

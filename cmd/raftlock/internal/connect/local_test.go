@@ -57,20 +57,21 @@ func TestCommandChoosesItsCluster(t *testing.T) {
 		serverIsUp         bool
 		args, secret, want string
 	}{
-		"no instance":              {want: "plain " + defaultEndpoint},
-		"one cluster":              {running: instances{starting, billing, starting}, want: "socket 127.0.0.1:1"},
-		"a server at the default":  {running: instances{billing, staging}, serverIsUp: true, want: "plain " + defaultEndpoint},
-		"the instance is that":     {running: instances{billing, shop}, serverIsUp: true, want: "socket 127.0.0.1:4"},
-		"given endpoints":          {running: instances{billing}, args: "--endpoints " + defaultEndpoint, want: "plain " + defaultEndpoint},
-		"given credentials":        {running: instances{billing}, secret: secret.New(), want: "TLS 127.0.0.1:1"},
-		"credentials and a server": {running: instances{billing}, secret: secret.New(), serverIsUp: true, want: "TLS " + defaultEndpoint},
-		"several clusters":         {running: instances{billing, shop}, want: "billing  b1        1        \nshop     s2"},
-		"chosen by the arbiter":    {running: instances{billing, starting, shop}, serverIsUp: true, args: "--local billing", want: "socket 127.0.0.1:1"},
-		"an ambiguous name":        {running: instances{billing, staging}, args: "--local billing", want: "several clusters"},
-		"chosen by an instance":    {running: instances{billing, staging}, args: "--local s1", want: "socket 127.0.0.1:3"},
-		"an unknown name":          {running: instances{billing}, args: "--local shop", want: `has the name "shop"`},
-		"a name without instances": {serverIsUp: true, args: "--local shop", want: noLocalInstance},
-		"a name beside endpoints":  {running: instances{billing}, args: "--local billing --endpoints 127.0.0.1:9", want: "cannot be used with"},
+		"no instance":                           {want: "plain " + defaultEndpoint},
+		"one cluster":                           {running: instances{starting, billing, starting}, want: "socket 127.0.0.1:1"},
+		"a server at the default":               {running: instances{billing, staging}, serverIsUp: true, want: "plain " + defaultEndpoint},
+		"the instance is that":                  {running: instances{billing, shop}, serverIsUp: true, want: "socket 127.0.0.1:4"},
+		"given endpoints":                       {running: instances{billing}, args: "--endpoints " + defaultEndpoint, want: "plain " + defaultEndpoint},
+		"given credentials":                     {running: instances{billing}, secret: secret.New(), want: "TLS 127.0.0.1:1"},
+		"credentials and a server":              {running: instances{billing}, secret: secret.New(), serverIsUp: true, want: "TLS " + defaultEndpoint},
+		"credentials, and the instance is that": {running: instances{shop}, secret: secret.New(), serverIsUp: true, want: "TLS " + defaultEndpoint},
+		"several clusters":                      {running: instances{billing, shop}, want: "billing  b1        1        \nshop     s2"},
+		"chosen by the arbiter":                 {running: instances{billing, starting, shop}, serverIsUp: true, args: "--local billing", want: "socket 127.0.0.1:1"},
+		"an ambiguous name":                     {running: instances{billing, staging}, args: "--local billing", want: "several clusters"},
+		"chosen by an instance":                 {running: instances{billing, staging}, args: "--local s1", want: "socket 127.0.0.1:3"},
+		"an unknown name":                       {running: instances{billing}, args: "--local shop", want: `has the name "shop"`},
+		"a name without instances":              {serverIsUp: true, args: "--local shop", want: noLocalInstance},
+		"a name beside endpoints":               {running: instances{billing}, args: "--local billing --endpoints 127.0.0.1:9", want: "cannot be used with"},
 	} {
 		t.Setenv(SecretVariable, c.secret)
 		flags, cmd := new(Flags), new(cobra.Command)

@@ -25,6 +25,9 @@ func (args arguments) changes(text tokens) []change {
 	switch {
 	case text.at(0).is("update"):
 		c := change{table: text.at(1).text}
+		if text.at(1).is("only") {
+			c.table = text.at(2).text
+		}
 		where := args.conditions(text.clause("where", "returning", "order", "limit"))
 		c.assign(text.clause("set", "where", "from", "returning"), where, nil, args)
 		joinsOrLimits := text.has("from", "join", "limit")
@@ -106,9 +109,9 @@ func (c *change) assign(clause tokens, where conditions, row values, args argume
 		case isBookkeeping(column):
 		case given || expression.names() == nil:
 			c.overwritten = append(c.overwritten, column)
-		case expression.mentions(column):
+		case expression.mentions(column) && !mayOverwrite(expression):
 			c.incremented = append(c.incremented, column)
-		case expression.hasParameter() || expression.mentions("select"):
+		case expression.hasParameter() || expression.mentions("select") || mayOverwrite(expression):
 			c.computed = append(c.computed, column)
 		}
 	}
@@ -125,6 +128,19 @@ func (c *change) compare(terms []tokens, changed []string) {
 			c.vague = true
 		}
 	}
+}
+
+// mayOverwrite recognizes a partial update, which chooses between the old value and one from the service.
+// COALESCE(n, 0) + $1 does not choose, so it stays an increment.
+func mayOverwrite(expression tokens) bool {
+	isCallOfCoalesce := len(expression) == 2 && expression[0].is("coalesce")
+	chooses := isCallOfCoalesce || expression.at(0).is("case")
+	return chooses && (expression.hasParameter() || expression.hasProposed())
+}
+
+// hasProposed reports whether an expression has a column of the row that an upsert would have inserted.
+func (ts tokens) hasProposed() bool {
+	return slices.ContainsFunc(ts, func(t token) bool { return isProposed(tokens{t}) || t.inner.hasProposed() })
 }
 
 // isProposed recognizes the value that an upsert would have inserted.

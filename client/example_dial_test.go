@@ -110,8 +110,8 @@ func ExampleMetrics() {
 	defer c.Close()
 	_, err = c.Acquire(context.Background(), &client.AcquireRequest{LockID: "reports", ClientID: "web-1"})
 	m := c.GetMetrics()
-	fmt.Println(err, m.GetSuccessCount("Acquire"), m.GetMaxLatency("Acquire") > 0)
-	// Output: <nil> 1 true
+	fmt.Println(err, m.GetSuccessCount("Acquire"), m.GetFailureCount("Acquire"))
+	// Output: <nil> 1 0
 }
 
 // Any number of locks, page by page, as they are looked at.

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Usage: sim.sh SEEDS
 # Simulates SEEDS clusters of replicas, in two halves at once, and a tenth as many of the whole
-# stack, with and without Join. A fortieth as many have Readmit, and as many run package group.
+# stack. For each 25 seeds, one deployment has an arbiter, mostly without Join; it costs three times
+# as much as one with Join alone, which gets one in 80. Readmit and package group get one in 40.
 # The seeds begin at RAFTLOCK_TEST_SEED, or at 1.
-# With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour: three hours in all.
+# With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"
@@ -35,12 +36,14 @@ rm -f bin/sim-*.log
 "$GO" test -c -o bin/group.test ./group
 
 status=0
+simulate arbiter bin/join.test $(((seeds + 24) / 25)) '^TestSimulationWithArbiter$' &
+arbiter=$!
 RAFTLOCK_SIM_SEED=$second simulate 2 bin/replicas.test "$half" '^TestSimulation' &
 simulate group bin/group.test $(((seeds + 39) / 40)) '^TestSimulation$' || status=1
 simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
 simulate readmit bin/stack.test $(((seeds + 39) / 40)) '^TestSimulationWithReadmit$' || status=1
 RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
-simulate join bin/join.test $(((seeds + 9) / 10)) '^TestSimulation$' || status=1
-simulate arbiter bin/join.test $(((seeds + 79) / 80)) '^TestSimulationWithArbiter$' || status=1
+simulate join bin/join.test $(((seeds + 79) / 80)) '^TestSimulation$' || status=1
 wait $! || status=1
+wait "$arbiter" || status=1
 exit "$status"

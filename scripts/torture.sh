@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: torture.sh DURATION
 # Injects faults into clusters of real processes. NOTRACE=yes leaves out those that need strace.
-# FIXED=yes runs fixed members instead of Join. ARBITER=yes gives the instances an arbiter.
+# The instances have an arbiter. JOIN=yes runs Join without one, and FIXED=yes runs fixed members.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"
@@ -21,11 +21,8 @@ if [[ -n ${NOTRACE:-} ]] || ! strace_can_attach; then
 fi
 if [[ -n ${FIXED:-} ]]; then
 	flags+=(-e2e.fixed)
-fi
-tests='TestTorture|TestKillAll'
-if [[ -n ${ARBITER:-} ]]; then
+elif [[ -z ${JOIN:-} ]]; then
 	flags+=(-e2e.arbiter)
-	tests=TestTorture
 fi
 mkdir -p bin
-"$GO" test ./tests/e2e -run "^($tests)\$" -v -count=1 -timeout 0 -artifacts -outputdir "$PWD/bin" "${flags[@]}"
+"$GO" test ./tests/e2e -run '^(TestTorture|TestKillAll)$' -v -count=1 -timeout 0 -artifacts -outputdir "$PWD/bin" "${flags[@]}"

@@ -13,9 +13,9 @@
 //     it for 20 minutes, and draws the curves.
 //
 // TestTorture and TestSoak use Join with a secret. With -e2e.fixed, or FIXED=yes for make, they
-// run fixed members without TLS, as the other tests do. With -e2e.arbiter, or ARBITER=yes, the
-// instances of TestTorture have an arbiter, and also suffer what only that can heal
-// (torture_arbiter_linux_test.go).
+// run fixed members without TLS, as the other tests do. With -e2e.arbiter, which make torture
+// sets, the instances of TestTorture have an arbiter, mostly without Join. They also suffer what
+// only an arbiter can heal (torture_arbiter_linux_test.go).
 //
 // Failing disks need strace, and TestSoak needs /proc. Without them those tests are skipped.
 package e2e

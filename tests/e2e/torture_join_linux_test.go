@@ -43,14 +43,24 @@ func (a *arena) connectJoin() {
 	// for two timeouts, and an overloaded machine does that to a short one.
 	for _, s := range a.servers {
 		s.args = []string{
-			"serve", "--name", s.name, "--data-dir", s.dir, "--join", strings.Join(a.endpoints(), ","), "--secret-file", secretFile,
+			"serve", "--name", s.name, "--data-dir", s.dir, "--secret-file", secretFile,
 			"--listen-peer", a.listen[s.name], "--advertise-peer", a.clients[s.name].addr(), "--voters", fmt.Sprint(a.wantedVoters()),
-			"--leave-timeout", "200ms",
+			"--leave-timeout", "200ms", "--listen-client=", // clients use the port of the peers
+		}
+		if list := a.joinList(); list != nil {
+			s.args = append(s.args, "--join", strings.Join(list, ","))
 		}
 		if a.instances > a.voters { // without a spare, the cluster would shrink, and tolerate fewer faults than a round has
 			s.args = append(s.args, "--voter-grace", "1s") // many faults outlast that, so roles change
 		}
 	}
+}
+
+func (a *arena) joinList() []string {
+	if a.withoutJoin {
+		return nil
+	}
+	return a.endpoints()
 }
 
 // severPeers cuts all instances off from each other.

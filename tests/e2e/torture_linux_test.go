@@ -39,16 +39,20 @@ func TestTorture(t *testing.T) {
 	if *tortureFlag == 0 {
 		t.Skip("runs with -e2e.torture: make torture")
 	}
-	long := *tortureFlag / 3 // the last third is TestKillAll's
 	bin, traced := buildTortureCommand(t), findTracer(t)
 	missing := map[string]bool{}                                              // the kinds of fault that must still happen
 	layouts := []layout{{instances: 4, voters: 3}, {instances: 5, voters: 5}} // the first has a spare
 	switch {
-	case *arbiterFlag: // it runs without TestKillAll
-		layouts = []layout{{instances: 2, voters: 2, arbiter: true}, {instances: 4, voters: 3, arbiter: true}, {instances: 5, voters: 5, arbiter: true}}
+	case *arbiterFlag:
+		layouts = []layout{
+			{instances: 2, voters: 2, arbiter: true, withoutJoin: true},
+			{instances: 4, voters: 3, arbiter: true},
+			{instances: 5, voters: 5, arbiter: true, withoutJoin: true},
+		}
 	case *fixedFlag:
 		layouts = []layout{{instances: 3, voters: 3, fixed: true}, {instances: 5, voters: 5, fixed: true}}
 	}
+	long := *tortureFlag / time.Duration(len(layouts)+1) // the last share is TestKillAll's
 	for _, f := range layouts[len(layouts)-1].faults() {
 		if *tortureFlag >= time.Minute && (traced != "" || !f.traces) {
 			missing[f.name] = true
@@ -57,6 +61,7 @@ func TestTorture(t *testing.T) {
 	for _, l := range layouts {
 		t.Run(fmt.Sprint(l.voters), func(t *testing.T) {
 			a := newArena(t, bin, traced, l)
+			a.deal(func(f fault) bool { return missing[f.name] })
 			// The last cluster goes on until every kind has happened, however slow the machine is.
 			for end := time.Now().Add(long); !t.Failed() && (time.Now().Before(end) || l.voters == 5 && len(missing) > 0); a.rounds++ {
 				a.round()
@@ -71,7 +76,8 @@ func TestTorture(t *testing.T) {
 type layout struct {
 	instances, voters int
 	fixed             bool // fixed members without TLS, instead of Join with a secret
-	arbiter           bool // Join with ephemeral directories and an arbiter
+	arbiter           bool // ephemeral directories and an arbiter
+	withoutJoin       bool // the instances find each other through the arbiter, as with embed.Run
 }
 
 // wantedVoters is the setting, which a pair cannot fill.
@@ -279,10 +285,15 @@ func (a *arena) draw(most int) fault {
 				return f
 			}
 		}
-		fresh := slices.DeleteFunc(a.faults(), func(f fault) bool { return f.traces && a.tracer == "" })
-		a.d.Shuffle(len(fresh), func(i, j int) { fresh[i], fresh[j] = fresh[j], fresh[i] })
-		a.deck = append(a.deck, fresh...)
+		a.deal(func(f fault) bool { return !f.traces || a.tracer != "" })
 	}
+}
+
+// deal adds the wanted kinds of fault to the deck, in a random order.
+func (a *arena) deal(wanted func(fault) bool) {
+	fresh := slices.DeleteFunc(a.faults(), func(f fault) bool { return !wanted(f) })
+	a.d.Shuffle(len(fresh), func(i, j int) { fresh[i], fresh[j] = fresh[j], fresh[i] })
+	a.deck = append(a.deck, fresh...)
 }
 
 // fits reports whether a fault may happen now. Looks need no disk: when the disks
@@ -490,7 +501,7 @@ func (a *arena) embedConfig(s *server) embed.Config {
 		return embed.Config{Name: s.name, DataDir: s.dir, InitialCluster: a.listen}
 	}
 	cfg := embed.Config{
-		Name: s.name, DataDir: s.dir, Join: a.endpoints(), Secret: a.secret, Voters: a.wantedVoters(),
+		Name: s.name, DataDir: s.dir, Join: a.joinList(), Secret: a.secret, Voters: a.wantedVoters(),
 		ListenPeer: a.listen[s.name], AdvertisePeer: a.clients[s.name].addr(), LeaveTimeout: time.Millisecond,
 	}
 	if a.arbiter {

@@ -47,7 +47,7 @@ func simulateUnattended(t *testing.T, dice *rand.Rand) {
 	defer cancel()
 	u.Deployment = testcluster.NewDeployment(t, testcluster.DeploymentConfig{
 		Arbiter: true, ArbiterGrace: shortGrace, Limits: raftlock.Limits{DefaultTTL: shortTTL}, Seed: dice.Uint64(),
-		VoterGrace: time.Second + u.span(), UnlistAfter: 2 * u.span(), ListAfter: u.span(), WithoutJoin: dice.IntN(2) == 0,
+		VoterGrace: time.Second + u.span(), UnlistAfter: 2 * u.span(), ListAfter: u.span(), WithoutJoin: dice.IntN(4) > 0,
 	})
 	u.skewsArbiter = dice.IntN(2) == 0
 	u.fill()

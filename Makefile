@@ -1,4 +1,5 @@
 # `make` alone lists the common targets, and `make help-all` the rest too. Longer recipes are in scripts/.
+# The measurements are in bench/measurements.mk, and `make help-bench` lists them.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -9,8 +10,6 @@ FUZZTIME  ?= 10s
 FUZZ      ?= .
 RACE      ?= .
 DURATION  ?= 10m
-BENCH     ?= .
-BENCHPKGS ?= ./...
 SEEDS     ?= 1000
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 
@@ -40,15 +39,21 @@ MODULES := . $(TOOLS) $(STORES) $(GOCRON) $(TUSD) $(STRANGER) $(SERVICE) bench
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
 # The targets that a contributor needs first.
-COMMON := build test lint race long gen help-all
+COMMON := build test lint race long gen help-all help-bench
+
+LIST = awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# /{printf "  %-14s %s\n", $$1, $$2}'
 
 .PHONY: help
 help:
 	@for target in $(COMMON); do $(MAKE) -s help-all | grep "^  $$target "; done
 
 .PHONY: help-all
-help-all: ## list all targets: simulations, fuzzing, benchmarks, releases
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+help-all: ## list the other targets too: simulations, fuzzing, releases
+	@$(LIST) Makefile
+
+.PHONY: help-bench
+help-bench: ## list the benchmarks and measurements
+	@$(LIST) bench/measurements.mk
 
 .PHONY: build
 build: ## compile every package
@@ -90,19 +95,6 @@ stores-galera: ## test fence.DB on two Galera nodes (needs Debian's mariadb-serv
 stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its mysqld)
 	$(GO) -C $(STORES) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
 
-.PHONY: arbiter-table
-arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 6 minutes; ARGS=flags)
-	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
-
-.PHONY: one-call-table
-one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 9 minutes)
-	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \
-		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
-
-.PHONY: arbiter-cost
-arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 24 minutes)
-	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 40m -run '^TestArbiterCost$$' . -servers -arbiter.cost 5m
-
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll this version out over two releases with an arbiter and one without, and back (Linux, PostgreSQL, 12 minutes)
 	scripts/arbiter-rollout.sh 25a96b0a
@@ -115,7 +107,7 @@ long: ## run the tests with all their rounds, and those named TestLong (RUN=rege
 
 .PHONY: long-only
 long-only: ## run only the tests named TestLong
-	scripts/long.sh '^func Test(Long|Soak)' '^Test(Long|Soak)'
+	scripts/long.sh 'testsize\.LongOnly' '^Test(Long|Soak)'
 
 .PHONY: race
 race: ## run the short tests under the race detector (needs a C compiler; RACE=regexp for tests/integration)
@@ -128,7 +120,7 @@ race-long: ## run every test under the race detector (LONGPKGS=packages)
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
-	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture torture-fixed torture-arbiter fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a cf7d444b 30c7e726 d219bbd2 25a96b0a' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
+	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture torture-join torture-fixed fuzz mutants upgrade windows race-long FROM='f3fc9f5c 1b52ace3 49d9d721 4eb2a16a cf7d444b 30c7e726 d219bbd2 25a96b0a' SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
 
 .PHONY: newest-grpc
 newest-grpc: ## test the servers, the clients and the limits on memory with the newest grpc-go
@@ -218,57 +210,6 @@ gen: ## generate the Go code of all .proto files
 verify-gen: ## fail if the committed generated code is not what gen makes
 	scripts/verify-gen.sh
 
-.PHONY: bench
-bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(BENCHPKGS)
-
-.PHONY: sizing
-sizing: ## measure memory, disk, restart and failover from a small table to a million locks or waiters (Linux, minutes; BENCH=regexp)
-	$(GO) test -vet=off -p 1 ./tests/join ./tests/e2e -run '^$$' -bench '^BenchmarkSizing$$/$(BENCH)' -benchtime 1x -timeout 0
-
-.PHONY: idle
-idle: ## measure the traffic of an idle cluster, in a network namespace of its own (Linux, a minute)
-	$(GO) test -vet=off ./tests/join -run '^$$' -bench '^BenchmarkIdleTraffic$$' -benchtime 1x -exec $(CURDIR)/scripts/own-network.sh
-
-.PHONY: many-jobs
-many-jobs: ## measure 10 000 jobs that are due together, in virtual time and with processes (an idle machine, minutes)
-	RAFTLOCK_LONG=1 RAFTLOCK_MEASURE=1 $(GO) test -v -p 1 -count=1 -timeout 30m ./schedule ./tests/jobs -run 'DueTogether|TenThousandJobs'
-
-.PHONY: explore
-explore: ## measure how testcluster.Explore finds planted bugs, and run the corrected services with 1000 seeds (40 minutes)
-	RAFTLOCK_MEASURE=1 $(GO) test -v -count=1 -timeout 3h ./testcluster -run '^TestMeasureExplore' -bench '^BenchmarkExplore$$' -benchtime 1x
-
-.PHONY: explore-stores
-explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bug, FIX_SEEDS=300 for each fix; two hours)
-	$(GO) -C $(STORES) test -v -count=1 -cpu 1 -timeout 6h -run '^TestExplore' . -servers -explore.runs $(or $(RUNS),20) -explore.seeds $(or $(FIX_SEEDS),300)
-	$(GO) -C $(STORES) test -run '^$$' -bench '^BenchmarkExplore$$' -benchtime 1x . -explore.seeds 30
-
-# bench is a module of its own, so that nobody depends on the systems that it measures.
-.PHONY: compare
-compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)
-	$(GO) -C bench run . -docs ../docs $(ARGS)
-
-.PHONY: ordinary
-ordinary: ## measure a lock at ordinary rates, beside its bare messages and Redis (Linux, 5 minutes; ARGS=flags)
-	$(GO) -C bench run -exec $(CURDIR)/scripts/own-network.sh ./ordinary $(ARGS)
-
-.PHONY: diskless
-diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)
-	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 5 \
-		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile,hashicorp,etcd $(ARGS)
-
-.PHONY: requests
-requests: ## measure whole requests on PostgreSQL, beside advisory locks and a table of leases (Linux, 7 minutes; ARGS=flags)
-	$(GO) -C bench run ./requests $(ARGS)
-
-.PHONY: busy-host
-busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis and 30c7e726 (40 minutes; ARGS=flags)
-	$(GO) -C bench run ./busyhost -against 30c7e726 -parallel 4 $(ARGS)
-
-.PHONY: burst
-burst: ## measure 256 clients that connect in an overload, beside 30c7e726 (Linux, 4 minutes; ARGS=flags)
-	$(GO) -C bench run ./burst -against 30c7e726 $(ARGS)
-
 .PHONY: compare-check
 compare-check: ## test the module bench: a short make compare, and the programs of docs/guides/migration.md
 	$(GO) -C bench run . -h
@@ -283,16 +224,19 @@ sim: ## simulate SEEDS (1000) clusters on one goroutine, a tenth of that of the 
 	scripts/sim.sh '$(SEEDS)'
 
 .PHONY: torture
-torture: ## torment clusters of processes for DURATION (10m)
+torture: ## torment clusters of processes with an arbiter for DURATION (10m)
 	scripts/torture.sh '$(DURATION)'
 
 .PHONY: torture-fixed
-torture-fixed: ## the same with fixed members instead of Join
+torture-fixed: ## the same with fixed members
 	FIXED=yes scripts/torture.sh '$(DURATION)'
 
+.PHONY: torture-join
+torture-join: ## the same with Join and no arbiter
+	JOIN=yes scripts/torture.sh '$(DURATION)'
+
 .PHONY: torture-arbiter
-torture-arbiter: ## the same with an arbiter, and with the loss of a quorum or of all disks
-	ARBITER=yes scripts/torture.sh '$(DURATION)'
+torture-arbiter: torture
 
 .PHONY: torture-disk
 torture-disk: ## break each system call and byte of a member's life (half an hour)
@@ -319,3 +263,5 @@ mutants: ## break the code in each listed way: the tests must notice (MUTANTS=re
 .PHONY: mutants-check
 mutants-check: ## see whether the list of mutants fits the source
 	cd $(TOOLS) && $(GO) run ./mutants -root .. -check
+
+include bench/measurements.mk

@@ -1,0 +1,68 @@
+# The benchmarks and measurements. The Makefile in the root includes this file, so run make there.
+
+BENCH     ?= .
+BENCHPKGS ?= ./...
+
+.PHONY: arbiter-table
+arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 6 minutes; ARGS=flags)
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
+
+.PHONY: one-call-table
+one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 9 minutes)
+	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \
+		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
+
+.PHONY: arbiter-cost
+arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 24 minutes)
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 40m -run '^TestArbiterCost$$' . -servers -arbiter.cost 5m
+
+.PHONY: bench
+bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(BENCHPKGS)
+
+.PHONY: sizing
+sizing: ## measure memory, disk, restart and failover from a small table to a million locks or waiters (Linux, minutes; BENCH=regexp)
+	$(GO) test -vet=off -p 1 ./tests/join ./tests/e2e -run '^$$' -bench '^BenchmarkSizing$$/$(BENCH)' -benchtime 1x -timeout 0
+
+.PHONY: idle
+idle: ## measure the traffic of an idle cluster, in a network namespace of its own (Linux, a minute)
+	$(GO) test -vet=off ./tests/join -run '^$$' -bench '^BenchmarkIdleTraffic$$' -benchtime 1x -exec $(CURDIR)/scripts/own-network.sh
+
+.PHONY: many-jobs
+many-jobs: ## measure 10 000 jobs that are due together, in virtual time and with processes (an idle machine, minutes)
+	RAFTLOCK_LONG=1 RAFTLOCK_MEASURE=1 $(GO) test -v -p 1 -count=1 -timeout 30m ./schedule ./tests/jobs -run 'DueTogether|TenThousandJobs'
+
+.PHONY: explore
+explore: ## measure how testcluster.Explore finds planted bugs, and run the corrected services with 1000 seeds (40 minutes)
+	RAFTLOCK_MEASURE=1 $(GO) test -v -count=1 -timeout 3h ./testcluster -run '^TestMeasureExplore' -bench '^BenchmarkExplore$$' -benchtime 1x
+
+.PHONY: explore-stores
+explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bug, FIX_SEEDS=300 for each fix; two hours)
+	$(GO) -C $(STORES) test -v -count=1 -cpu 1 -timeout 6h -run '^TestExplore' . -servers -explore.runs $(or $(RUNS),20) -explore.seeds $(or $(FIX_SEEDS),300)
+	$(GO) -C $(STORES) test -run '^$$' -bench '^BenchmarkExplore$$' -benchtime 1x . -explore.seeds 30
+
+# bench is a module of its own, so that nobody depends on the systems that it measures.
+.PHONY: compare
+compare: ## measure against etcd, hashicorp/raft and Redis, and rewrite docs/reference/benchmarks.md (20 minutes; ARGS=flags)
+	$(GO) -C bench run . -docs ../docs $(ARGS)
+
+.PHONY: ordinary
+ordinary: ## measure a lock at ordinary rates, beside its bare messages and Redis (Linux, 5 minutes; ARGS=flags)
+	$(GO) -C bench run -exec $(CURDIR)/scripts/own-network.sh ./ordinary $(ARGS)
+
+.PHONY: diskless
+diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)
+	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 5 \
+		-systems join,arbiter,arbiter-follower,arbiter-remote,redis-volatile,hashicorp,etcd $(ARGS)
+
+.PHONY: requests
+requests: ## measure whole requests on PostgreSQL, beside advisory locks and a table of leases (Linux, 7 minutes; ARGS=flags)
+	$(GO) -C bench run ./requests $(ARGS)
+
+.PHONY: busy-host
+busy-host: ## measure what a traffic spike in the service does to its locks, beside Redis and 30c7e726 (40 minutes; ARGS=flags)
+	$(GO) -C bench run ./busyhost -against 30c7e726 -parallel 4 $(ARGS)
+
+.PHONY: burst
+burst: ## measure 256 clients that connect in an overload, beside 30c7e726 (Linux, 4 minutes; ARGS=flags)
+	$(GO) -C bench run ./burst -against 30c7e726 $(ARGS)

@@ -16,7 +16,10 @@ func testExamples(t *testing.T, b baseline) {
 	if *record {
 		pack(t, fixture, export(t, b.commit, b.examples...))
 	}
-	dir := unpack(t, fixture)
+	// All releases use one path, so go builds and runs a test only once if releases share all its files.
+	dir := filepath.Join(scratch, "user")
+	check(t, os.RemoveAll(dir))
+	check(t, os.Rename(unpack(t, fixture), dir))
 	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/")
 	check(t, filepath.WalkDir(dir, func(file string, _ os.DirEntry, err error) error {
 		if filepath.Ext(file) == ".go" {

@@ -74,23 +74,29 @@ func (m *mirror) firstFrames(statePath string, s *Store) ([]byte, error) {
 	return appendFrame(frames, snapshotFrame, 0, snapshot), errors.Join(readErr, err)
 }
 
-func (m *mirror) replace(frames []byte) (err error) {
+// claimPlace makes the mirror's directory, unless it has one.
+func (m *mirror) claimPlace() (err error) {
+	if m.claim != nil {
+		return nil
+	}
+	if err := makePlace(filepath.Dir(m.dir)); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(m.dir, fileutil.PrivateDirMode); err != nil {
+		return err
+	}
+	if m.claim, err = claimDir(m.dir, os.O_CREATE); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(m.dir, mirrorPod), []byte(m.pod), fileutil.PrivateFileMode)
+}
+
+func (m *mirror) replace(frames []byte) error {
 	if len(frames) > mirrorLimit {
 		return errMirrorFull
 	}
-	if m.claim == nil {
-		if err := makePlace(filepath.Dir(m.dir)); err != nil {
-			return err
-		}
-		if err := os.MkdirAll(m.dir, fileutil.PrivateDirMode); err != nil {
-			return err
-		}
-		if m.claim, err = claimDir(m.dir, os.O_CREATE); err != nil {
-			return err
-		}
-		if err := os.WriteFile(filepath.Join(m.dir, mirrorPod), []byte(m.pod), fileutil.PrivateFileMode); err != nil {
-			return err
-		}
+	if err := m.claimPlace(); err != nil {
+		return err
 	}
 	next, err := os.OpenFile(m.claim.data()+tmpSuffix, os.O_CREATE|os.O_TRUNC|os.O_RDWR, fileutil.PrivateFileMode)
 	if err != nil {

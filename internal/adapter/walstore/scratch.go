@@ -141,7 +141,8 @@ func (cfg *ScratchConfig) adopt(dir string) *Scratch {
 	}
 	mark, _ := readWhole(filepath.Join(dir, scratchSync)) // a cleaner may have removed it
 	s.synced = string(mark) == syncedMark
-	isComplete := s.synced || cfg.Boot != "" && string(mark) == unsyncedMark(cfg.Boot)
+	isOfThisBoot := cfg.Boot != "" && string(mark) == unsyncedMark(cfg.Boot)
+	isComplete := s.synced || isOfThisBoot && syncTree(c.data()) == nil // only a sync tells of a writeback that has failed
 	if isComplete && !wasRestored && cfg.accepts(c) {
 		return s
 	}

@@ -93,28 +93,34 @@ func (d *ScratchDir) startSyncing() error {
 // makeDurable syncs all files, and then says so.
 func (d *ScratchDir) makeDurable() error {
 	return d.fds.retry(func() error {
-		err := filepath.WalkDir(d.cfg.Dir, func(path string, _ fs.DirEntry, err error) error {
-			if err == nil {
-				err = syncDir(path) // Linux syncs a file in the same way
-			}
-			if errors.Is(err, fs.ErrNotExist) { // an unfinished file was renamed or removed
-				return nil
-			}
-			return err
-		})
-		if err != nil {
+		if err := syncTree(d.cfg.Dir); err != nil {
 			return err
 		}
 		return d.scratch.mark(true)
 	})
 }
 
+func syncTree(dir string) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err == nil {
+			err = syncDir(path) // Linux syncs a file in the same way
+		}
+		if errors.Is(err, fs.ErrNotExist) { // an unfinished file was renamed or removed
+			return nil
+		}
+		return err
+	})
+}
+
 // Keep leaves the directory to the next start, also across a reboot. The member's storage must be closed.
 func (d *ScratchDir) Keep() error {
-	d.mu.Lock()
+	stillOpen := errors.New("keep the data directory: the log is still open")
+	if !d.mu.TryLock() { // a write hangs
+		return stillOpen
+	}
 	defer d.mu.Unlock()
 	if d.store != nil {
-		return errors.New("keep the data directory: the log is still open")
+		return stillOpen
 	}
 	d.scratch.kept = true
 	if d.scratch.synced {
@@ -154,7 +160,9 @@ func (d *ScratchDir) Erase() error {
 
 // Close unlocks the directory, and removes the mirror unless Keep was called.
 func (d *ScratchDir) Close() error {
-	d.mu.Lock()
+	if !d.mu.TryLock() { // a write hangs, so the mirror stays, as after a crash
+		return d.InstanceDir.Close()
+	}
 	defer d.mu.Unlock()
 	return errors.Join(d.mirror.close(d.scratch.kept), d.InstanceDir.Close())
 }
@@ -171,6 +179,9 @@ func (d *ScratchDir) rewriteMirror(entries []*raftpb.Entry) error {
 func (d *ScratchDir) compactMirror() error {
 	if !d.alone.Load() || d.store.wal == nil || !d.mirror.hasRoomFor(d.store) {
 		return d.mirror.drop()
+	}
+	if err := d.mirror.claimPlace(); err != nil { // first, because rereading the log holds appends up
+		return d.mirror.dropAfter(err)
 	}
 	entries, err := d.mirror.entriesAfter(d.store.newest().index)
 	if err != nil {

@@ -112,6 +112,10 @@ type Limits struct {
 	// their names and metadata. Above the limit, new acquires and waits fail with
 	// client.ErrRateLimit. It must be between 1 MiB and 1 TiB. The default is 2 GiB. It is enforced
 	// once all members run a version that supports it.
+	//
+	// A lock counts as 200 bytes and a waiter as 400, plus the lengths of the name, ClientID and
+	// RequestID. A metadata entry counts as 48 bytes, plus its key and value. Up to 100 000 locks that
+	// were freed in the last minute count too.
 	Bytes int64
 
 	// Pending limits the number of calls that are waiting to be applied. Calls that wait in a

@@ -57,8 +57,9 @@
 //     locks, restarts and leader changes. A renewal keeps the token.
 //   - No early expiry. Unless it is released or withdrawn, a grant lasts at least one TTL from
 //     its request, whichever members fail. TTLs stop counting down while there is no leader.
-//   - Durability. A call is acknowledged when a quorum has it on disk. A call that may have been
-//     applied fails with client.ErrOutcomeUnknown. Retry it with the same RequestID to get its result.
+//   - Replication. A call is acknowledged when a quorum has it in its log, so it survives the loss of
+//     the other voters. A call that may have been applied fails with client.ErrOutcomeUnknown. Retry
+//     it with the same RequestID to get its result.
 //   - Fairness. Waiters are served by priority, then in order of arrival. A release grants the lock
 //     to the next waiter in the same commit. A waiter keeps its queue position if it reconnects
 //     within 2 s of a disconnect, or 10 s of a leader change.
@@ -70,6 +71,11 @@
 //
 // # Limits
 //
+// In the program above, all locks stop if the database is down for more than a minute, and resume
+// when it is back. If a quorum of the voters is lost at once, so are the locks: new instances wait
+// about 90 s, until those have expired, and start again without them. For locks that survive that,
+// give the instances persistent disks, with embed.Config.DataDir.
+//
 // No lock service can stop a process that does not know that it has lost its lock, for example
 // because it was frozen. So the protected resource must store the highest token that it has seen,
 // and reject lower ones. Package fence has code for databases, files, HTTP and object stores.
@@ -79,9 +85,9 @@
 // new bootstrap, unless the clock was set back.
 //
 // A member whose data directory was lost or replaced has forgotten its votes, and stops with
-// ErrDiskLost. With Join, the leader replaces that member, and the instance keeps running. Data
-// from a newer version stops a member with ErrUnknownFormat before it is applied. A damaged log
-// is ErrCorrupt, except for the torn last write that a crash can leave.
+// ErrDiskLost. With automatic membership, the leader replaces that member, and the instance keeps
+// running. Data from a newer version stops a member with ErrUnknownFormat before it is applied. A
+// damaged log is ErrCorrupt, except for the torn last write that a crash can leave.
 //
 // # Structure
 //

@@ -21,8 +21,8 @@ var (
 	// member (raftlock member replace NAME) and restart this one with an empty directory.
 	//
 	// A member also fails with ErrDiskLost if the leader shows that its log lacks entries which it
-	// has acknowledged, as after a rollback of its disk. Replace it in the same way. With Join, only
-	// restart it with an empty directory.
+	// has acknowledged, as after a rollback of its disk. Replace it in the same way. With automatic membership,
+	// only restart it with an empty directory.
 	//
 	// A single-member cluster also fails with ErrDiskLost if a larger cluster of the same name
 	// knows its member with a different data directory. This happens when the first member of a
@@ -56,7 +56,7 @@ var (
 
 	// ErrLocked is wrapped in the error of [Open] if another member has the data directory open.
 	// Stop that member. Never delete the file LOCK: two members could then destroy each other's
-	// writes. With Join, an instance also fails with ErrLocked if its directory is a copy of a
-	// running voter's.
+	// writes. With automatic membership, an instance also fails with ErrLocked if its directory is
+	// a copy of a running voter's.
 	ErrLocked = storage.ErrLocked
 )

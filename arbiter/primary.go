@@ -13,6 +13,19 @@ import (
 //     voters whose mandates have ended meanwhile wait for a takeover.
 //   - The wait for a takeover counts from the record's last write. Without a clock, it counts from
 //     the start of the waiting process, which must therefore live for more than the grace period.
+//
+// Without a clock, one process must watch the record for 66 s with the default settings, and then wait
+// for DefaultTTL. Processes that live shorter never recover from a lost quorum.
+//
+// Without an ID, a process that starts after a failover cannot know of it. So restarted voters go on
+// at once only if all of them are back. If the failover has lost the takeover of an instance that they
+// cannot reach, a lock can get two holders.
+//
+// The record's age is the smaller of two: that by the server's clock, and that by the clocks of its
+// writer and its reader. It never counts from before the server's last start. If a clock lags, the
+// wait is longer, but never longer than that of a process which has watched the record all the time.
+//
+// A wrapper around a store of this package must pass LoadFromPrimary on.
 type PrimaryStore interface {
 	Store
 

@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// clusterClient is the Client that Dial returns, and the one that an instance with Join has for its host. It finds
+// clusterClient is the Client that Dial returns, and the one that an instance with automatic membership has for its host. It finds
 // the leader wherever that is, also in this process. It turns requests into messages, and answers into results.
 type clusterClient struct {
 	*grpcclient.Client

@@ -29,8 +29,8 @@ type Config struct {
 	// to several addresses counts as several endpoints. Connections respect HTTPS_PROXY and
 	// NO_PROXY.
 	//
-	// If the cluster uses Join, pass the same name or addresses as in Join, and the client
-	// discovers new voters. With fixed members, list all of them: any member can point the client
+	// With automatic membership, pass a DNS name that lists the instances, or their addresses, and the
+	// client discovers new voters. With fixed members, list all of them: any member can point the client
 	// to the leader, but the client asks only those that are listed.
 	Endpoints []string
 

@@ -30,7 +30,7 @@ import (
 // another second, the client moves its calls to another member, or reconnects to the same address.
 // It repeats that every 2 s.
 //
-// If the cluster uses Join, the client also watches the voters' addresses with one open call, so it
+// With automatic membership, the client also watches the voters' addresses with one open call, so it
 // can follow a rollout while DNS is out of date.
 //
 // A client is bound to the first cluster that responds. Members of any other cluster reject its

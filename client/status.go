@@ -25,7 +25,7 @@ type MemberStatus struct {
 	Name string
 
 	// Role is Leader, Follower, Candidate or Learner, or empty if the member is unreachable. With
-	// Join, a non-member instance has the role Client.
+	// automatic membership, a non-member instance has the role Client.
 	Role string
 
 	// Answers reports whether this member responded to the member that handled the call.

@@ -16,8 +16,8 @@ import (
 // limit its connections, because waiting requests do not count towards the memory limit for open
 // calls. The server's WriteTimeout does not interrupt a wait for a lock.
 //
-// With Join, every instance authorizes the caller and forwards the call, and a lease is valid at
-// every instance. With InitialCluster, a non-member also forwards calls, but only those that both
+// With automatic membership, every instance authorizes the caller and forwards the call, and a lease
+// is valid at every instance. With InitialCluster, a non-member also forwards calls, but only those that both
 // the caller and the instance are permitted to make. If Authorize is set without a Secret, the
 // members attribute such grants to the non-member, and their leases are valid only there.
 //

@@ -34,13 +34,17 @@ type Config struct {
 	// --- Every instance ---
 
 	// DataDir is this instance's data directory. It must not be shared, and is created if it does
-	// not exist. It is required without an Arbiter. With Join, it may be ephemeral storage; see
-	// Ephemeral. In the other modes it must be persistent; see [raftlock.ErrDiskLost] and Readmit. A
-	// relative path is resolved against the working directory at startup.
+	// not exist. It is required without an Arbiter. With automatic membership, it may be ephemeral
+	// storage; see Ephemeral. In the other modes it must be persistent; see [raftlock.ErrDiskLost] and
+	// Readmit. A relative path is resolved against the working directory at startup.
 	//
 	// With an Arbiter, the default is a private directory in the user's cache or temporary directory.
 	// Close removes it, unless the cluster still needs its log. On Linux, only a single voter syncs
 	// that log, so the others discard theirs after a power cut. A DataDir that you set is always synced.
+	// A single voter in a pod also keeps a copy in /dev/shm, which usually has up to 4 MiB, while the
+	// lock table and its log fit into 16 MiB. On a system without Linux's boot ID, calls always wait
+	// for the disk, and there is no such copy. systemd-tmpfiles leaves the directory of a running
+	// instance alone.
 	//
 	// Keep its mode at 0700, because any user who can read the directory can lock it and prevent
 	// the member from starting. Stop a member before you replace its directory. Otherwise closing
@@ -65,7 +69,7 @@ type Config struct {
 	// first use of a TTL above the default. They stop if it is unavailable for longer than ArbiterGrace.
 	//
 	// With an Arbiter, Ephemeral is implied, and Join and DataDir are optional. Without Join, so is
-	// Secret, if the arbiter is a SQL database. What this package says of Join then holds, too.
+	// Secret, if the arbiter is a SQL database.
 	Arbiter arbiter.Store
 	// Join lets the cluster choose its voters among any number of instances. It is a DNS name that
 	// lists all instances, or their addresses, each as host:port. An entry may be a comma-separated
@@ -92,7 +96,7 @@ type Config struct {
 	// on all instances. A non-member fails to start if an address has no host, such as ":7101".
 	InitialCluster map[string]string
 
-	// --- With Arbiter or Join ---
+	// --- With automatic membership, which Arbiter or Join turns on ---
 
 	// Ephemeral declares that DataDir is deleted with this instance, like a pod's emptyDir. When an
 	// ephemeral voter is closed, it waits for a replacement. If there is none after 4 s, or after
@@ -114,9 +118,16 @@ type Config struct {
 	// a voter. The default is 20 s.
 	LeaveTimeout time.Duration
 	// AdvertisePeer is the address at which other instances reach this one. The default is the
-	// listen address, or the local IP address that is used to reach the others. Without Join, that is
-	// the address on the route to the database, or that on the default route if the database is on
-	// loopback or the instances cannot reach each other on its network. With SQLite it is loopback.
+	// listen address, or the local IP address that is used to reach the others. With SQLite it is loopback.
+	//
+	// Without Join, an instance considers its address on the route to the database, and that on its
+	// default route. If the two differ:
+	//
+	//   - It uses the network from which the arbiter's record was last written.
+	//   - Without a record, it uses the database's network, unless it reaches the database through loopback.
+	//   - If a newcomer reaches the only voter on the other network alone, both move there, in a few seconds.
+	//
+	// It chooses again if its address goes away, unless it is one of several voters.
 	AdvertisePeer string
 	// AutoInit bootstraps a cluster without `raftlock init`. It does so once all addresses in Join
 	// respond, there are at least three instances, and none of them has ever been in contact with a
@@ -175,8 +186,8 @@ type Config struct {
 	// ClientTLSFiles configures client TLS from files, which are reloaded when they change. They
 	// override the certificates and CAs of ClientTLS, which may be nil.
 	ClientTLSFiles TLSFiles
-	// Insecure allows peers and clients without TLS on any network. With Join, peers on other
-	// machines still need Secret or PeerTLS.
+	// Insecure allows peers and clients without TLS on any network. With automatic membership, peers
+	// on other machines still need Secret or PeerTLS.
 	Insecure bool
 
 	// --- Addresses ---
@@ -193,9 +204,9 @@ type Config struct {
 	// status page show a warning.
 	PeerListener net.Listener
 	// ListenClient is the host:port on which to serve remote clients over gRPC. Port 0 picks a free
-	// port; see [Member.ClientAddr]. If it is empty, an instance with Join serves clients on its
-	// peer port, unless TLS is configured only for peers. In the other modes, no client port is
-	// opened.
+	// port; see [Member.ClientAddr]. If it is empty, an instance with automatic membership serves
+	// clients on its peer port, unless TLS is configured only for peers. In the other modes, no client
+	// port is opened.
 	ListenClient string
 	// ClientListener, if not nil, is used instead of ListenClient. Open and Start take ownership of
 	// it, even if they fail.
@@ -218,6 +229,11 @@ type Config struct {
 	// remote caller. If it is nil, the records go to Logger. Its handler must not block, because
 	// these calls wait until their records are written. Every forced release is recorded, so
 	// without Authorize, anyone who can connect can make the log grow quickly.
+	//
+	// In the file of RAFTLOCK_AUDIT_LOG, the attribute "at" names a record's writer: its configured
+	// name, or else its host name. Without that file, the writer is "leader" in a "voters" record, and
+	// "instance" in "role", "init", "backup" and "recover" records about the instance. Records of
+	// calls and of the policy do not name it.
 	Audit *slog.Logger
 	// ServeMembers enables the gRPC service raftlock.Members, which lets clients list and change
 	// the members. It is off by default, because a client with access to it can break up the
@@ -246,6 +262,10 @@ type Config struct {
 	//	listings that clients have not read 16 MiB    64 MiB
 	//	listings in progress, per identity  64        no limit
 	//	client connections                  2 621     32 768, or fewer with a low ulimit -n
+	//
+	// An open call, such as a remote wait, needs about 17 KiB. If you raise Limits.Waiters, all
+	// waiters must still fit into the limit on remote calls, or some are rejected when they move to
+	// another member.
 	//
 	// A Go client uses two connections. If remote calls exceed their limit although new ones are
 	// refused, the member closes the largest connections of the caller that uses the most memory.
@@ -290,10 +310,10 @@ type Config struct {
 	// grpc.WriteBufferSize, grpc.RPCCompressor, the stream window size and a forced codec have no
 	// effect.
 	ServerOptions []grpc.ServerOption
-	// DialOptions are gRPC options for the calls of [Member.Client]. With Join they apply on every
-	// instance, and otherwise only on non-members. They must not replace the dialer, and transport
-	// credentials are ignored with Join. If any are set, each call is a unary gRPC call, even on
-	// the leader, unless Stream is client.StreamOn.
+	// DialOptions are gRPC options for the calls of [Member.Client]. They must not replace the dialer.
+	// With automatic membership they apply on every instance, and their transport credentials are
+	// ignored. Otherwise they apply only on non-members. If any are set, each call is a unary gRPC
+	// call, even on the leader, unless Stream is client.StreamOn.
 	DialOptions []grpc.DialOption
 	// Stream controls whether clients may multiplex Acquire, Release and Renew on one gRPC stream,
 	// which is much faster than unary calls. Unary interceptors do not see those calls, so by

@@ -11,7 +11,8 @@ import (
 )
 
 // core is what differs between the modes: a fixed member (fixed.go), a client of fixed members
-// (nonmember.go), or an instance with Join (join.go). Member and lockservice.Config explain most methods.
+// (nonmember.go), or an instance with automatic membership (join.go).
+// Member and lockservice.Config explain most methods.
 type core interface {
 	Name() string
 	Client() client.Client

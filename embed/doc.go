@@ -39,12 +39,18 @@
 // # Modes
 //
 // Most services set only Arbiter and Logger in their [Config]. The instances then find each other through
-// one row in the database, and the cluster starts and recovers by itself. There are three other modes:
+// one row in the database, and the cluster starts and recovers by itself. If the database is down for
+// longer than ArbiterGrace, by default a minute, all locks stop until it is back.
+//
+// There are three other modes:
 //
 //   - Join (RAFTLOCK_JOIN) without an Arbiter is for instances with persistent disks. They share a DNS
-//     name and a Secret, and the cluster [chooses its voters]. An operator bootstraps and recovers it.
+//     name and a Secret. An operator [bootstraps] and recovers the cluster.
 //   - InitialCluster (RAFTLOCK_INITIAL_CLUSTER) lists [fixed members], which keep their names and disks.
 //   - Standalone (RAFTLOCK_STANDALONE) is a cluster of this one instance. Never use it for replicas.
+//
+// With Arbiter, Join or both, the cluster has automatic membership: its leader [chooses the voters]
+// among the instances.
 //
 // If [Run] does not fit your program, call [Start], which waits until the cluster serves, or [Open],
 // which does not. Then call [Member.Leave] at SIGTERM, and [Member.Close] after your requests and jobs have ended.
@@ -54,7 +60,8 @@
 // Remote programs connect with [client.Dial]: to the peer port of any instance, or to ListenClient.
 // [Member.RegisterService] serves them on your own gRPC server instead. For your HTTP server, there
 // are [Member.ReadinessHandler], [Member.HealthHandler], [Member.StatusHandler] and [Member.APIHandler].
-// With a Secret, the last two need [BehindLogin] or [Member.StatusTLS].
+// With a secret, also the one that an Arbiter stores, the last two answer 403 unless you use
+// [BehindLogin] or [Member.StatusTLS].
 //
 // # In your process
 //
@@ -64,7 +71,8 @@
 // fix for the panic `proto: file "auth.proto" is already registered`.
 //
 // [First steps]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
-// [chooses its voters]: https://github.com/raftlock/raftlock/blob/main/docs/guides/join.md
+// [bootstraps]: https://github.com/raftlock/raftlock/blob/main/docs/guides/join.md
+// [chooses the voters]: https://github.com/raftlock/raftlock/blob/main/docs/guides/deployment.md#roles
 // [fixed members]: https://github.com/raftlock/raftlock/blob/main/docs/guides/fixed-members.md
 // [Linking]: https://github.com/raftlock/raftlock/blob/main/docs/reference/linking.md
 package embed

@@ -30,8 +30,9 @@ import (
 // "raftlock-data" in the working directory. The member reloads the file named by RAFTLOCK_POLICY
 // when it changes.
 //
-// Fields that you set in the result override the environment. The variables for certificate files
-// are ignored if Secret is set, or if PeerTLS or ClientTLS has its own certificate. If the
+// Fields that you set in the result override the environment. RAFTLOCK_PEER_CHECK is ignored if
+// Secret is set. So are the variables for certificate files, also if PeerTLS or ClientTLS has its own
+// certificate. If the
 // variables name a CA, that tls.Config must also verify callers: it needs ClientCAs and
 // RequireAndVerifyClientCert, or GetConfigForClient. Otherwise the variables stay in effect.
 //

@@ -21,7 +21,7 @@ import (
 // maxInstanceConns bounds the connections of other instances. Each has four to the leader.
 const maxInstanceConns = 2752
 
-// joined is the core of an instance with Join.
+// joined is the core of an instance with automatic membership.
 type joined struct{ *instance.Instance }
 
 func prepareJoined(a *assembly) error {

@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/join/protocol"
 )
 
-// validateJoin is validate with Join.
+// validateJoin is validate with automatic membership.
 func (c *Config) validateJoin() error {
 	node := c.node(nil, nil)
 	node.Name, node.InitialCluster = cmp.Or(c.Name, "unnamed"), nil

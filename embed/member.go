@@ -98,27 +98,27 @@ func Start(ctx context.Context, cfg Config) (*Member, error) {
 	return nil, errors.Join(err, m.Close())
 }
 
-// IsMember reports whether this instance stores the locks. With Join, that is true while it is a
-// voter or a learner, so the result can change.
+// IsMember reports whether this instance stores the locks. With automatic membership, that is true
+// while it is a voter or a learner, so the result can change.
 //
 // With InitialCluster, it is true if the instance is listed there. A non-member opens no ports, and
 // writes nothing to DataDir. Its calls use the certificate of ClientTLS, and Authorize applies to
 // them.
 func (m *Member) IsMember() bool { return m.Node() != nil }
 
-// Name returns Config.Name, or the generated name if that is empty with Join.
+// Name returns Config.Name, or the generated name if that is empty.
 func (m *Member) Name() string { return m.core.Name() }
 
 // Client returns the client for [client.Do] and all other lock calls.
 //
-// With Join, all callers share one client, and its Close does nothing. Its locks and pending
-// acquires survive a change of the instance's role, and Authorize does not apply to it.
-// Without Join, Client returns [raftlock.Node.Client] on a member, and one shared client on a
-// non-member.
+// With automatic membership, all callers share one client, and its Close does nothing. Its locks
+// and pending acquires survive a change of the instance's role, and Authorize does not apply to it.
+// With InitialCluster or Standalone, Client returns [raftlock.Node.Client] on a member, and one shared
+// client on a non-member.
 func (m *Member) Client() client.Client { return m.core.Client() }
 
-// Node returns the underlying node, or nil if this instance is not a member. With Join, do not
-// retain or close it: it shuts down when the instance stops being a member.
+// Node returns the underlying node, or nil if this instance is not a member. With automatic membership,
+// do not retain or close it: it shuts down when the instance stops being a member.
 func (m *Member) Node() *raftlock.Node { return m.core.Node() }
 
 // Ready returns a channel that is closed once the instance can serve calls.
@@ -154,10 +154,11 @@ func (m *Member) ClientAddr() string {
 // PermitWithoutStream: true}, or it will disconnect them.
 //
 // [Member.Close] ends the service's calls, but does not stop the server. Stop the server after
-// Close, because GracefulStop blocks while any caller is waiting for a lock.
+// Close, because GracefulStop blocks while any caller is waiting for a lock. With automatic membership,
+// each remote Go client also keeps a call of raftlock.Discovery open, for 3 s at a time.
 //
-// With Join, every instance registers the service, along with raftlock.Discovery, and a non-member
-// forwards lock calls to the leader. With InitialCluster, a non-member registers nothing.
+// With automatic membership, every instance registers the service, along with raftlock.Discovery, and
+// a non-member forwards lock calls to the leader. With InitialCluster, a non-member registers nothing.
 //
 // The member cannot limit your server's connections, open calls or unread responses. A hostile
 // client can exhaust its memory, so allow only trusted programs to connect.

@@ -50,7 +50,7 @@ type assembly struct {
 	shared  *lockservice.Shared
 	problem func() (text string, fatal bool)   // lockservice.Config.Problem
 	members lockservice.Membership             // nil if the core never has a node
-	voters  func() ([]string, <-chan struct{}) // lockservice.Config.Voters; nil without Join
+	voters  func() ([]string, <-chan struct{}) // lockservice.Config.Voters; nil with fixed members
 
 	servesLocal bool
 

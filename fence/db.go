@@ -16,6 +16,12 @@ import (
 // a table of its own, and checks it there each time. It is safe for concurrent use. Share one DB for
 // each pool, because it limits how many of its callers occupy a connection while they wait.
 //
+// With a new token, only one caller for each name waits in the database, and those use at most half of
+// SetMaxOpenConns. Further names poll every 100 ms, which does not keep the old holder from beginning
+// more transactions. All names poll in a pool of one, and a name does for a minute after a cancelled
+// wait. In Oracle's MySQL, all callers wait in the database while an open [DB.Check] stores the very
+// first token of their name.
+//
 // DB is for exclusive locks. The holders of a read lock or a semaphore have different
 // tokens at the same time, so all but the newest would get [ErrStale].
 type DB struct {

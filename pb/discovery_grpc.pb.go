@@ -27,7 +27,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Discovery tells clients where the voters are, so that they can follow a rollout faster than DNS.
-// Only instances with Join serve it. Their answers in all services have the header raftlock-discovery.
+// Only instances with automatic membership serve it. Their answers in all services have the header raftlock-discovery.
 type DiscoveryClient interface {
 	// WatchVoters answers when the voters differ from those that the caller knows, when the
 	// instance closes, or after at most 20 s. Then call it again, at any instance.
@@ -57,7 +57,7 @@ func (c *discoveryClient) WatchVoters(ctx context.Context, in *WatchVotersReques
 // for forward compatibility.
 //
 // Discovery tells clients where the voters are, so that they can follow a rollout faster than DNS.
-// Only instances with Join serve it. Their answers in all services have the header raftlock-discovery.
+// Only instances with automatic membership serve it. Their answers in all services have the header raftlock-discovery.
 type DiscoveryServer interface {
 	// WatchVoters answers when the voters differ from those that the caller knows, when the
 	// instance closes, or after at most 20 s. Then call it again, at any instance.

@@ -54,12 +54,12 @@ func processMetrics(t *table) {
 }
 
 func instanceMetrics(t *table) {
-	t.gauge("instance_role", "The role of an instance with Join. The value is always 1.", func(s sample) {
+	t.gauge("instance_role", "The role of an instance with automatic membership. The value is always 1.", func(s sample) {
 		if s.Instance.Role != "" {
 			s.value(1, s.Instance.Role)
 		}
 	}, "role")
-	t.gauge("failure_tolerance", "How many more voters may fail, with Join. 0 means that the cluster survives no failure.", func(s sample) {
+	t.gauge("failure_tolerance", "How many more voters may fail, with automatic membership. 0 means that the cluster survives no failure.", func(s sample) {
 		if s.Instance.Role != "" {
 			s.value(float64(s.Instance.FailureTolerance))
 		}

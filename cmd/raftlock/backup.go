@@ -25,10 +25,10 @@ func backupCommand() *cobra.Command {
 		Long: `Writes the locks and job records to FILE, for use with raftlock restore. If FILE exists,
 it must be a regular file, and it is replaced.
 
-With --live, the backup comes from a running cluster that uses --join. This requires the
-cluster secret or an instance's certificate. Pass - as FILE to write to standard output.
-If no endpoint can reach a leader, the backup may be stale. The command then prints a
-warning, and replaces an existing FILE only with --allow-stale.
+With --live, the backup comes from a running cluster that has an arbiter or uses --join.
+This requires the cluster secret or an instance's certificate. Pass - as FILE to write to
+standard output. If no endpoint can reach a leader, the backup may be stale. The command
+then prints a warning, and replaces an existing FILE only with --allow-stale.
 
 With --data-dir, the backup comes from a member's data directory. The member can keep
 running. The command needs disk space for a temporary copy of that directory next to FILE.

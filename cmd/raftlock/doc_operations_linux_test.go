@@ -87,44 +87,44 @@ has RaftlockArbiterFailing curl -fs 127.0.0.1:9090/api/v1/rules
 kill -9 $scraper
 
 @operations.md#Staging from a dump
-retry has raftlock:work:billing sql billing.db 'SELECT name FROM raftlock_arbiter'
+start 4 staging.db
 sleep 4 # the pause reaches the arbiter within 3 s
 sql billing.db '.backup billing.dump'
 in_pod job resume billing/report
 bill 0 order-2
 before=$(sql billing.db 'SELECT max(token) FROM raftlock_fences')
+
+@operations.md#Database maintenance
+retry has '^raftlock_arbiter_grace_seconds 900$' curl -fs ${admins[$(first)]}/metrics
+settings+=(RAFTLOCK_ARBITER_GRACE=10s)
+@operations.md#Upgrades
+
+echo "in staging: $(bill 4 order-4)"
+[ -n "$(stored_secret staging.db)" ]
+[ "$(stored_secret staging.db)" != "$(stored_secret billing.db)" ]
+
 @operations.md#Backups
-start 4 staging.db
 echo "after the restore: $(bill 0 order-3)"
 [ $(sql billing.db 'SELECT max(token) FROM raftlock_fences') -gt $before ]
 retry has '"paused": *true' in_pod jobs --json
-echo "in staging: $(bill 4 order-4)"
-[ -n "$(stored_secret staging.db)" -a "$(stored_secret staging.db)" != "$(stored_secret billing.db)" ]
-stop 4
+`
 
-ready 0; ready 1; ready 2
-raftlock cert steady --secret-file lock.secret
-raftlock lock kept --cert steady.pem --key steady.key --ca steady.ca.pem --endpoints ${peers[0]} --client-id steady -- sleep 600 & holder=$!
+// securing replaces the secret of one instance, and then adds a policy and revokes a permission.
+const securing = `
+start 0; ready 0
+stored_secret billing.db >leaked.secret
+raftlock lock kept --endpoints ${peers[0]} --secret-file leaked.secret --client-id steady --ttl 10m -- sleep 600 & holder=$!
 retry has steady in_pod get kept
-@operations.md#Database maintenance
-retry has '^raftlock_arbiter_grace_seconds 900$' curl -fs ${admins[$(first)]}/metrics
-@operations.md#Upgrades
-kill -9 $holder # its certificate is about to end with the secret
-
-cp lock.secret leaked.secret
+kill -9 $holder
 @security.md#The cluster secret
-retry raftlock ls --endpoints ${peers[$(first)]} --secret-file lock.secret
+retry has steady raftlock get kept --endpoints ${peers[$(first)]} --secret-file lock.secret
 raftlock ls --endpoints ${peers[$(first)]} --secret-file leaked.secret --timeout 1s || echo "the leaked secret is refused"
 no_stored_secret() { [ -z "$(stored_secret billing.db)" ]; }
 retry no_stored_secret
-has steady in_pod get kept && echo "the lock has outlasted all rollouts"
-`
 
-// policyTrial runs the examples of a policy, and then revokes a permission.
-const policyTrial = `
-settings+=(RAFTLOCK_POLICY=policy.json RAFTLOCK_AUDIT_LOG=audit.log)
 POLICY
-start 0; ready 0; stored_secret billing.db >lock.secret
+settings+=(RAFTLOCK_POLICY=policy.json RAFTLOCK_AUDIT_LOG=audit.log)
+replace_pods
 EXAMPLES
 echo '{"oncall": {"force": ["*"], "administer": true}}' >policy.json
 until [ $(grep -c '"in use"' audit.log) = 2 ]; do sleep 0.1; done
@@ -191,14 +191,14 @@ func TestLongOperatingPages(t *testing.T) {
 		config := "cat >prometheus.yml <<'END'\n" + scrapeConfig(t, monitoring) + "END\n"
 		wantInOutput(t, runScript(t, onLoopback(t, setup+config+script)),
 			`Voters: 3\.`, `billing/customers/ada +hung`, "released billing/customers/ada", "the holder ends with 76", `billing/report .*paused`,
-			"after the restore: bill 2", "in staging: bill 2", "the leaked secret is refused", "the lock has outlasted all rollouts")
+			"after the restore: bill 2", "in staging: bill 2")
 	})
-	t.Run("policy", func(t *testing.T) {
+	t.Run("security", func(t *testing.T) {
 		t.Parallel()
 		blocks := shellBlocksIn(sectionOf(t, security, "Permissions"))
-		script := strings.NewReplacer("POLICY\n", blocks[0], "EXAMPLES\n", strings.Join(blocks[1:], "")).Replace(policyTrial)
+		script := strings.NewReplacer("POLICY\n", blocks[0], "EXAMPLES\n", strings.Join(blocks[1:], "")).Replace(withSections(t, securing))
 		wantInOutput(t, runScript(t, onLoopback(t, setup+script)),
-			`(?m)^allowed$`, `(?m)^refused$`, `released invoices/8, which billing::`,
+			"the leaked secret is refused", `(?m)^allowed$`, `(?m)^refused$`, `released invoices/8, which billing::`,
 			`"msg":"force",.*"identity":"oncall","from":"127.0.0.1:\d+",.*"lock":"invoices/8","holder":"billing::.*"reason":"it hangs","result":"done"`,
 			`(?m)^revoked$`, `"billing" lacks the permission "lock" for the lock "payroll"`, `does not accept the caller "billing"`)
 	})

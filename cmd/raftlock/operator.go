@@ -37,7 +37,7 @@ func operate(cmd *cobra.Command, f *connect.Flags, run func(context.Context, ope
 	ctx, cancel := context.WithTimeout(cmd.Context(), cfg.RequestTimeout)
 	defer cancel()
 	err = run(ctx, operator.Operator{Transport: transport, Addresses: cfg.Endpoints, Lookup: net.DefaultResolver.LookupHost, Waits: func(why error) {
-		cmd.PrintErrf("raftlock: still trying (--endpoints must name instances that were started with --join): %s\n", view.Harmless(why.Error()))
+		cmd.PrintErrf("raftlock: still trying (--endpoints must name instances that have an arbiter or use --join): %s\n", view.Harmless(why.Error()))
 	}})
 	if errors.Is(err, context.DeadlineExceeded) {
 		return exit.New(exit.NoCluster, errors.New(view.Harmless(err.Error())))

@@ -62,12 +62,13 @@ A cluster with an arbiter does not need this command. Leave its instances runnin
 of them takes over after the grace period. Use it there only if the arbiter is off or gone
 for good, or if you cannot wait.
 
-With --live, it recovers running instances that use --join, without restarting them. The
-instance with the most recent log becomes the first voter. This requires the cluster secret
-or an instance's certificate. Every voter, and every address behind --join, must either
-answer or be listed in --gone. Make sure that the instances in --gone are shut down: if a
-quorum of the old voters still runs, two clusters grant the same locks (split brain).
-The command always refuses while an address in --endpoints is in contact with a leader.
+With --live, it recovers running instances with automatic membership (an arbiter or --join),
+without restarting them. The instance with the most recent log becomes the first voter.
+This requires the cluster secret or an instance's certificate. Every voter, and every
+address behind --join, must either answer or be listed in --gone. Make sure that the
+instances in --gone are shut down: if a quorum of the old voters still runs, two clusters
+grant the same locks (split brain). The command always refuses while an address in
+--endpoints is in contact with a leader.
 
 With --data-dir, it creates a new cluster from the data directory of one member. Stop ALL
 members first, and run it on ONE of them. Then start that member as usual, and the others
@@ -86,7 +87,7 @@ new cluster grants no locks during the recovery pause, which you set with --paus
 				return exit.Misuse("--gone and --empty need --live")
 			}
 			if r.dir == "" {
-				return exit.Misuse("--data-dir is required, or --live for running instances that use --join")
+				return exit.Misuse("--data-dir is required, or --live for running instances that have an arbiter or use --join")
 			}
 			if err := r.complete(cmd); err != nil {
 				return err

@@ -19,7 +19,7 @@ import (
 // restoredPrefix begins the name that restore makes up.
 const restoredPrefix = "restored-"
 
-// emptyIsAnother is for instances with Join. Without a backup, restore cannot know their cluster's id.
+// emptyIsAnother is for automatic membership. Without a backup, restore cannot know the cluster's id.
 const emptyIsAnother = "WARNING: instances of the old cluster never join this one. If any still runs, delete this directory, and use raftlock recover --live --empty.\n"
 
 func restoreCommand() *cobra.Command {
@@ -33,8 +33,8 @@ func restoreCommand() *cobra.Command {
 and run it on ONE of them. Then start that member as usual, and the others with empty data
 directories. docs/guides/disasters.md has the full procedure.
 
-For instances that use --join, omit --name: the instance reads its name from the directory.
-If you start the instance with a name, pass that name as --name and add --alone.
+With automatic membership (an arbiter or --join), omit --name: the instance reads its name
+from the directory. If you start the instance with a name, pass that as --name and add --alone.
 With --from, instances that have no log can keep running. They never join a cluster created
 with --empty, so if any instance is still running, use raftlock recover --live --empty.
 
@@ -76,7 +76,7 @@ If the command is interrupted, run it again before you start any member.`,
 	f.StringVar(&file, "from", "", "`file` written by raftlock backup")
 	f.BoolVar(&empty, "empty", false, "start with no locks, if there is no backup")
 	f.StringVar(&to.Name, "name", "", "`name` of the member that gets the directory")
-	f.BoolVar(&alone, "alone", false, "make this the only member, so --name need not be in the backup; for instances that use --join")
+	f.BoolVar(&alone, "alone", false, "make this the only member, so --name need not be in the backup; for automatic membership")
 	f.StringVar(&to.ClusterName, "cluster-name", "", "`name` of the cluster, as for serve; default: raftlock")
 	f.StringVar(&members, "initial-cluster", "", "all members, as for serve: `name=host:port,...`; default: those in the backup")
 	flags.FromEnvironment(cmd, "name", "cluster-name", "initial-cluster")

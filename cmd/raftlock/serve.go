@@ -15,9 +15,9 @@ func serveCommand() *cobra.Command {
 		Long: `Runs one instance of a lock cluster. Use the same command line for the first start and
 for restarts. To try a single instance, pass --standalone and --name.
 
-With --join and --secret-file, any number of instances choose their voters automatically,
-and serve peers and clients on one port. At the first start, they wait until you bootstrap
-the cluster with raftlock init. In Kubernetes, add --arbiter instead: the
+With --join and --secret-file, the cluster has automatic membership: any number of instances
+choose their voters, and serve peers and clients on one port. At the first start, they wait
+until you bootstrap the cluster with raftlock init. In Kubernetes, add --arbiter instead: the
 cluster then bootstraps by itself, and also recovers from a lost quorum.
 
 For fixed members, pass the same --initial-cluster to every member instead of --join.

@@ -73,7 +73,7 @@ var hungUp = regexp.MustCompile(`connection error: desc = "error reading server 
 // cutOff is what gRPC says when a connection ends later. A peer port causes that, too.
 var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ read: connection reset by peer)`)
 
-const clientPort = "without Join, check that this is its client port, not its peer port"
+const clientPort = "with fixed members, check that this is its client port, not its peer port"
 
 // unconnected is how gRPC wraps any other reason why it has no connection.
 var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)

@@ -40,7 +40,7 @@ type Flags struct {
 func (c *Flags) Register(cmd *cobra.Command) {
 	c.warn = cmd.PrintErrln
 	f := cmd.Flags()
-	f.StringArrayVar(&c.endpoints, "endpoints", []string{defaultEndpoint}, "`addresses` of the cluster, as host:port,...: the value of --join, or all fixed members' client addresses")
+	f.StringArrayVar(&c.endpoints, "endpoints", []string{defaultEndpoint}, "`addresses` of the cluster, as host:port,...: its instances' peer ports, or all fixed members' client addresses")
 	f.StringVar(&c.secretFile, "secret-file", "", "`file` with the cluster's secret, instead of certificates")
 	f.BoolVar(&c.secure, "tls", false, "use TLS; implied by --ca, --cert and --server-name")
 	f.StringVar(&c.ca, "ca", "", "PEM `file` with the CA of the members' certificates; default: the system's CAs")

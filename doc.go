@@ -73,8 +73,8 @@
 //
 // In the program above, all locks stop if the database is down for more than a minute, and resume
 // when it is back. If a quorum of the voters is lost at once, so are the locks: new instances wait
-// about 90 s, until those have expired, and start again without them. For locks that survive that,
-// give the instances persistent disks, with embed.Config.DataDir.
+// about 90 s, until those have expired, and start again without them. For locks that survive a crash
+// of all instances, give them persistent disks, with embed.Config.DataDir.
 //
 // No lock service can stop a process that does not know that it has lost its lock, for example
 // because it was frozen. So the protected resource must store the highest token that it has seen,

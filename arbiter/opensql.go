@@ -36,6 +36,13 @@ import (
 // transactions can last longer than a few seconds. If they share a file, give the application's source
 // the option _txlock=immediate. Otherwise a renewal fails a transaction that reads before it writes.
 //
+// # The primary
+//
+// A primary's identity is PostgreSQL's system identifier and timeline, or the server's ID in MySQL and
+// MariaDB. These also count as a failover: a crash of PostgreSQL with fsync=off, each restart of MySQL
+// with innodb_flush_log_at_trx_commit or sync_binlog other than 1, and MariaDB in a new container,
+// because its ID comes from the MAC address.
+//
 // # The table
 //
 // A cluster with scheduled jobs or Once has a second row, whose name is "raftlock:work:" and the name.

@@ -56,7 +56,9 @@ func WithTTL(ttl time.Duration) HoldOption {
 // to a takeover. With [And], a lock that the call has already acquired can expire during the outage.
 //
 // The wait for a held lock ends up to 250 ms early, so that the cluster's answer arrives in
-// time. It ends earlier still if the leader's clock runs fast.
+// time. It ends earlier still if the leader's clock runs fast. The margin is at most a quarter of
+// the wait. If the lock becomes free within it, the error still names the last holder. A call whose wait
+// ends by a deadline still returns only at that deadline.
 //
 // If the work has a deadline, choose a wait well below it. Otherwise a busy lock goes to
 // callers that have no time left for their work.

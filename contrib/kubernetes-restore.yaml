@@ -1,5 +1,16 @@
 # One more instance beside those of kubernetes-join.yaml, which begins with a backup.
 # It replaces a cluster that still runs: follow "Restore into a Deployment" in docs/guides/disasters.md.
+#
+# Set --pause to your longest TTL, and add the settings that your instances share, such as RAFTLOCK_CLUSTER_NAME
+# and limits. The pod also serves remote programs, so mount your policy if you have one. A Secret holds at most
+# 1 MiB, so mount a larger backup from a volume.
+#
+# For a service that embeds raftlock, such as that of docs/guides/first-steps.md:
+#   - Use the service's image for both containers, and its label, such as "app: billing". Your application's
+#     Service then sends traffic to this pod, too, unless it uses a named targetPort.
+#   - Replace raftlock-peers (twice) and raftlock-secret by the headless Service and the Secret that you have added for Join.
+#   - Remove serviceAccountName and RAFTLOCK_ARBITER, because raftlock serve cannot use a SQL arbiter.
+#     If your arbiter is a Lease, use your pods' values instead.
 apiVersion: v1
 kind: Pod
 metadata:

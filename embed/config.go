@@ -182,6 +182,10 @@ type Config struct {
 	//
 	// Callbacks such as VerifyConnection must not block on the network. Only a few handshakes run
 	// at a time, so a slow one delays the others.
+	//
+	// The member warns before a caller's certificate expires, if that comes from the secret, or is
+	// valid for a week or more. It tracks up to 1 000 certificates. The warnings stop 10 minutes after
+	// the client has presented a newer one, or 25 hours after its last call.
 	ClientTLS *tls.Config
 	// ClientTLSFiles configures client TLS from files, which are reloaded when they change. They
 	// override the certificates and CAs of ClientTLS, which may be nil.

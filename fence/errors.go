@@ -22,6 +22,9 @@ var ErrInvalidToken = errors.New("fence: invalid token")
 // MySQL and SQLite, that is the work before an early commit. In PostgreSQL and SQLite, it is the
 // statements after the end, and these were not fenced. If a job returns such an error of Once, package
 // schedule gives up on that due time, because each retry would commit that part again.
+//
+// In MySQL and SQLite, if the context ends or the connection breaks, [DB.Once] takes up to 2 s more to
+// look for an early commit.
 var ErrTxEnded = errors.New("fence: the transaction ended early")
 
 // ErrOutcomeUnknown is returned by [DB.Tx] and its variants if the commit may or may not have taken

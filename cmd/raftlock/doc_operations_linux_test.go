@@ -87,7 +87,7 @@ has RaftlockArbiterFailing curl -fs 127.0.0.1:9090/api/v1/rules
 kill -9 $scraper
 
 @operations.md#Staging from a dump
-start 4 staging.db
+start 4 staging.db; unset "pods[4]" # no rollout replaces it
 sleep 4 # the pause reaches the arbiter within 3 s
 sql billing.db '.backup billing.dump'
 in_pod job resume billing/report

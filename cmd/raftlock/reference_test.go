@@ -63,10 +63,11 @@ func commandReference() string {
 	new(connect.Flags).Register(connection)
 	shared := sharedFlags(commands, connection)
 
-	page.WriteString("\n| Command | Purpose |\n|---|---|\n")
+	var links []string
 	for _, cmd := range rootCommand().Commands() {
-		fmt.Fprintf(&page, "| [%[1]s](#raftlock-%[1]s) | %s |\n", cmd.Name(), markdown(cmd.Short))
+		links = append(links, fmt.Sprintf("[`%[1]s`](#raftlock-%[1]s)", cmd.Name()))
 	}
+	page.WriteString("\n" + strings.Join(links, ", ") + "\n")
 	page.WriteString("\n### Connection flags\n\n" + flagTable(flagRows(connection, nil)))
 	page.WriteString("### Shared flags\n\nEach command names those that it takes.\n\n" + flagTable(shared))
 	for _, cmd := range commands {

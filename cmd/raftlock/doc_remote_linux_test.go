@@ -33,7 +33,7 @@ func TestRemotePageIssuesWhatTheManifestMounts(t *testing.T) {
 	}
 	const manifest, program = "examples/remote/kubernetes.yaml", "examples/remote/main.go"
 	find(manifest, `(name: `+find(program, `"([\w-]+):7101"`)+`)\s+spec:\s+clusterIP: None`)
-	find("docs/guides/remote.md", "("+regexp.QuoteMeta(find("docs/guides/security.md", "`(SELECT record::json[^`]*)`"))+")")
+	find("docs/guides/remote.md", "("+regexp.QuoteMeta(find("docs/guides/security.md", `"(SELECT record::json[^"]*)"`))+")")
 	script := "secret=" + find(manifest, `secretName: ([\w-]+)`) + remoteTools + shellBlocks(t, "../../docs/guides/remote.md")[0]
 	for _, field := range []string{"Cert", "Key", "CA"} {
 		script += "grep -q BEGIN ." + find(program, field+`: "([^"]+)"`) + "\n"

@@ -202,8 +202,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 	var in arrivals
 	for {
 		clock.Await(ctx.Done())
-		hasWork := !r.Idle() || l.inbox.waiting() > 0
-		if hasWork && l.callers.Load() != 1 { // a lone caller has nobody to wait for, and each yield wakes a thread
+		if l.expectsCalls(r) {
 			l.inbox.gather()
 		}
 		var now time.Time
@@ -211,7 +210,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		if l.cfg.Rest != nil {
 			ticks.Rested(r, l.cfg.Rest.wake(l.inbox))
 		}
-		if !in.onlyHeartbeats() || !r.IsQuiet() {
+		if mayBeLong(r, &in) {
 			pulse.Restart()
 		}
 		r.Begin(now)
@@ -245,6 +244,16 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		}
 	}
 }
+
+// expectsCalls reports whether more calls may come if the loop yields. A lone caller has nobody to wait
+// for, and each yield wakes a thread.
+func (l *Loop) expectsCalls(r *replica.Replica) bool {
+	hasWork := !r.Idle() || l.inbox.waiting() > 0
+	return hasWork && l.callers.Load() != 1
+}
+
+// mayBeLong reports whether a turn needs the pulse.
+func mayBeLong(r *replica.Replica, in *arrivals) bool { return !in.onlyHeartbeats() || !r.IsQuiet() }
 
 // newPulse returns a stopped ticker. While it runs, the replica's Pulse is sent at each tick.
 // It runs only during turns that can be long. Go may wake a process even for a timer that was

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 )
 
@@ -92,7 +93,9 @@ func TestInstanceThatLeavesAtItsStartNeitherVotesNorTakesOverNorIsAwaited(t *tes
 		laptop := e.start("laptop")[0]
 		laptop.Leave()
 		s.token(laptop, 10*time.Second)
-		time.Sleep(laptop.cfg.LeaveTimeout + time.Second)
+		if time.Sleep(laptop.cfg.LeaveTimeout + time.Second); !chans.IsClosed(laptop.Ready()) {
+			t.Error("the laptop is not ready")
+		}
 		begun := time.Now()
 		only.Leave()
 		only.AwaitDrains()

@@ -20,6 +20,9 @@ import (
 // stop the next instance, while the cluster survives no failure.
 func holdsBack(v *protocol.View, r *census.Report) bool {
 	place, listed := v.Seat(r.Name)
+	if r.Closing && !listed { // it has left, so it will never vote
+		return false
+	}
 	votes := place.Voter && place.Node == r.Node
 	if v.Voters() < autopilot.MinVoters { // that is enough only if all instances vote
 		usesArbiter := v.Arbiter.Generation != 0 && !v.Arbiter.Off

@@ -207,7 +207,7 @@ func (in *Instance) logTakeover(r *mandate.Record, jobRecords int) {
 	in.cfg.Audit.Info("takeover", "instance", in.Name(), "cluster", fmt.Sprintf("%016x", r.Cluster), "generation", r.Generation,
 		"reason", t.Reason, "pause", t.Pause, "job_records", jobRecords, "may_have_lost", t.Lost())
 	if t.Lost() != "" {
-		in.log.Warn("took over the cluster; it grants locks after the pause",
+		in.log.Warn("took over the cluster",
 			"reason", t.Reason, "pause", t.Pause, "locks_that_wait_longer", t.Reserved, "may_have_lost", t.Lost())
 	}
 }

@@ -184,6 +184,8 @@ func (m *Machine) decideForeign(s *Situation, a *Answer) Step {
 	return m.followOrTakeOver(s, a, a.Foreign.AsAbandoned(s.Known, a.Fresh))
 }
 
+var errHasLeft = errors.New("no leader is reachable, and this instance has left, so another one must start the cluster")
+
 // followOrTakeOver is for an instance that renews nothing. read is the record that a takeover would replace.
 func (m *Machine) followOrTakeOver(s *Situation, a *Answer, read *Record) Step {
 	if m.at.HasLeader() {
@@ -195,11 +197,12 @@ func (m *Machine) followOrTakeOver(s *Situation, a *Answer, read *Record) Step {
 	}
 	c := m.contender(s, a, read)
 	reason, obstacle := MayTakeOver(read, c)
-	onlyDelaysItsEnd := s.IsClosing && (s.Seat == 0 || reason == WasClosed)
 	switch {
+	case s.IsClosing && s.Seat == 0:
+		return Step{Action: Wait, Why: cmp.Or(m.CannotReachCluster(s), errHasLeft)}
 	case obstacle != nil:
 		return m.wait(s, a, &c, obstacle)
-	case s.IsStarting, onlyDelaysItsEnd:
+	case s.IsStarting, s.IsClosing && reason == WasClosed: // that would only delay its end
 		return Step{Action: Wait, Why: errors.New("this instance is starting or stopping")}
 	}
 	step := Step{
@@ -224,7 +227,7 @@ func (m *Machine) wait(s *Situation, a *Answer, c *Contender, obstacle error) St
 	}
 	m.countdownEnds = s.Now.Add(countdown.Left)
 	nobodyRenews := !m.watch.SawWrite || m.watch.Unchanged >= 2*c.Interval
-	step.CountsDown = nobodyRenews && (!s.IsClosing || s.Seat != 0) && m.writeFailure == nil
+	step.CountsDown = nobodyRenews && m.writeFailure == nil
 	step.Why = cmp.Or(m.writeFailure, obstacle)
 	if c.KeepsTime && m.watch.Unchanged >= missedRenewals*c.Interval {
 		if _, hasAge := a.Record.age(a.From); !hasAge {

@@ -136,7 +136,7 @@ func TestOutsiderLetsOthersGoFirst(t *testing.T) {
 		says      string
 		waits     time.Duration
 	}{
-		"a writer that has just exited": {"other:1", errors.New("refused"), 2, "takes over in", 0},
+		"a writer that has just exited": {"other:1", errors.New("refused"), 2, "looking for the cluster", 0},
 		"a cluster behind a firewall":   {"other:1", errors.New("timeout"), 4, `on host "web-7", but this instance cannot reach it at other:1`, 2 * time.Minute},
 		"the same address":              {"own:1", nil, 4, `on host "web-7", which advertises the same address`, 2 * time.Minute},
 	} {

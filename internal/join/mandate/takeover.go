@@ -102,6 +102,8 @@ func MayTakeOver(read *Record, c Contender) (TakeoverReason, error) {
 			"if none does, it takes over in %v", r.Writer, r.onHost(), left.Round(time.Second))
 	case isClosed:
 		return "", countdown(left, "the cluster was shut down gracefully, and starts again in %v", left.Round(time.Second))
+	case !c.HasLog && !c.HasFailedOver && c.silence() < 2*c.Interval: // as in any start beside a healthy cluster
+		return "", countdown(left, "looking for the cluster, which has last renewed its record from %.100q%s", r.Writer, r.onHost())
 	}
 	doubt := ""
 	if c.HasFailedOver {

@@ -119,6 +119,8 @@ kill -9 $holder
 @security.md#The cluster secret
 retry has steady raftlock get kept --endpoints ${peers[$(first)]} --secret-file lock.secret
 raftlock ls --endpoints ${peers[$(first)]} --secret-file leaked.secret --timeout 1s || echo "the leaked secret is refused"
+cat lock.secret leaked.secret >both.secret; raftlock cert updated --secret-file both.secret
+retry raftlock ls --endpoints ${peers[$(first)]} --cert updated.pem --key updated.key --ca updated.ca.pem
 no_stored_secret() { [ -z "$(stored_secret billing.db)" ]; }
 retry no_stored_secret
 

@@ -76,7 +76,7 @@ func TestPrimaryOfPostgreSQL(t *testing.T) {
 	execAll(t, admin(), "CREATE USER app", "GRANT CREATE ON SCHEMA public TO app")
 	unsynced := primaryOf(t, "pgx", app)
 	crash()
-	crash = start("off")
+	start("off")
 	recovered := primaryOf(t, "pgx", app)
 	wantPrimary(t, "in a crash without fsync", unsynced, recovered, false)
 	s.run(bin+"pg_ctl", "stop", "-D", "data", "-m", "fast")

@@ -216,12 +216,7 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 		r.Begin(now)
 		r.SetDelay(runqueue.Delay())
 		l.allowance.Store(int64(r.Allowance()))
-		if mark, slept := clock.CountSleep(awake); slept > 0 { // after take: no call of this turn was sent later
-			awake = mark
-			l.slept.Add(int64(slept))
-			r.Slept(slept)
-			r.MissedTime()
-		}
+		awake = l.reportSleep(r, awake) // after take: no call of this turn was sent later
 		for range ticks.Due(now) {
 			r.Tick(l.appender.Progress())
 		}
@@ -243,6 +238,18 @@ func (l *Loop) takeTurns(r *replica.Replica) error {
 			return nil
 		}
 	}
+}
+
+// reportSleep tells the replica if the machine has slept since the mark. It returns the next mark.
+func (l *Loop) reportSleep(r *replica.Replica, awake clock.Mark) clock.Mark {
+	mark, slept := l.life.Clock.CountSleep(awake)
+	if slept <= 0 {
+		return awake
+	}
+	l.slept.Add(int64(slept))
+	r.Slept(slept)
+	r.MissedTime()
+	return mark
 }
 
 // expectsCalls reports whether more calls may come if the loop yields. A lone caller has nobody to wait

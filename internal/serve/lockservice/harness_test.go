@@ -2,6 +2,7 @@ package lockservice_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"testing"
 	"time"
@@ -47,7 +48,8 @@ func openDeskWith(tb testing.TB, cfg lockservice.Config, host []grpc.ServerOptio
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		if err := d.server.Serve(d.listener); err != nil {
+		// A short test can end before Serve has begun.
+		if err := d.server.Serve(d.listener); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			tb.Errorf("serve: %v", err)
 		}
 	}()

@@ -375,6 +375,7 @@ func TestPeersStreamEndsThePauseOfTheStreamForCalls(t *testing.T) {
 		time.Sleep(2500 * time.Millisecond)                                       // early in a pause of a second
 		c.wires[follower].blocked.Clear()
 		_ = c.repeatHello(leader, purpose{Target: follower, Calls: true}).Close()
+		synctest.Wait() // or the call could leave before the follower sees that stream end, and need a retry
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		if _, err := c.nodes[follower].Client().Acquire(ctx, &client.AcquireRequest{LockID: "a", ClientID: "me"}); err != nil {

@@ -8,7 +8,7 @@ arbiter-table: ## measure how processes without disks heal through an arbiter in
 	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
 
 .PHONY: one-call-table
-one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 9 minutes)
+one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 15 minutes)
 	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \
 		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
 

@@ -7,6 +7,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/storagetest"
 )
 
 // newLinuxMachine has a boot ID, and a place for mirrors.
@@ -114,4 +116,34 @@ func TestSystemdTmpfilesSparesALivingProcess(t *testing.T) {
 	living.write(t, 3, "later")
 	living.crash()
 	moveIn(t, cfg).requireEntries(t, 2)
+}
+
+// Node.Close gives up on a storage that hangs. The instance must end then, too.
+func TestScratchDirClosesWhileAWriteHangs(t *testing.T) {
+	p := startMember(t, newLinuxMachine(t))
+	storagetest.Commit(t, p.storage, storagetest.Meta(2, 2), "small")
+	hangs, goOn, ended := make(chan struct{}, 100), make(chan struct{}), make(chan struct{})
+	p.store.trace = func(string) { hangs <- struct{}{}; <-goOn }
+	go func() {
+		defer close(ended)
+		_ = p.storage.SaveSnapshot(storagetest.Meta(2, 2)) // the directory is closed meanwhile
+	}()
+	<-hangs
+	if p.Keep() == nil {
+		t.Error("it keeps a log that is being written")
+	}
+	must(t, p.Close())
+	close(goOn)
+	<-ended
+}
+
+func TestSnapshotDoesNotRereadTheLogWithoutSharedMemory(t *testing.T) {
+	cfg := newLinuxMachine(t)
+	must(t, os.WriteFile(cfg.Memory, nil, 0o600))
+	p := startMember(t, cfg)
+	storagetest.Commit(t, p.storage, storagetest.Meta(2, 2), "small")
+	before := p.store.wal
+	if must(t, p.storage.SaveSnapshot(storagetest.Meta(2, 2))); p.store.wal != before {
+		t.Error("the log was opened anew")
+	}
 }

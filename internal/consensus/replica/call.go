@@ -106,7 +106,7 @@ func (c *Call) Arrive(now time.Time) {
 }
 
 // FirstArrival is when the call reached this member; zero if it never did.
-// Do not ask a call that Resumes.
+// Do not ask a call that Resumes before it is answered: the loop may still change that time.
 func (c *Call) FirstArrival() time.Time { return c.since }
 
 // Cancel is for a caller that gives up; any goroutine may call it. It reports whether

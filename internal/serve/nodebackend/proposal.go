@@ -98,7 +98,10 @@ func (p *proposal) try(ctx context.Context) (*failure.Failure, retry.Advice) {
 		}
 	}
 	if f, err := m.loop.Await(ctx, a); f != nil {
-		if p.Sent = a.FirstArrival(); p.Sent.IsZero() { // it did not get as far as the loop
+		if loopMayChargeIt := err != nil && a.Resumes; !loopMayChargeIt {
+			p.Sent = a.FirstArrival()
+		}
+		if p.Sent.IsZero() { // it did not get as far as the loop
 			p.Sent = p.Clock.Now()
 		}
 		if p.Begun.IsZero() {

@@ -73,7 +73,8 @@ func (in *Instance) tellDialback(v *protocol.View, asker *census.Report) {
 // hearDialback keeps an earlier leader's finding until this one has its own. in.mu is held.
 func (k *knowledge) hearDialback(v *protocol.View) {
 	place, _ := v.Seat(k.Name)
-	k.undialable = v.Undialable || k.undialable && !v.Dialled && !place.Voter
+	wasReached := v.Dialled || place.Voter
+	k.undialable = v.Undialable || k.undialable && !wasReached
 }
 
 // dialbackProblem says why an instance gets no vote, or is "".

@@ -49,7 +49,8 @@ func (w *Watch) Saw(r *Record, from Reading, now time.Time, grace time.Duration)
 	}
 	isFirst, gap := w.answeredAt.IsZero(), now.Sub(w.answeredAt)
 	interrupted := !isFirst && (w.failed || gap > grace/2)
-	otherPrimary := !isFirst && (from.Primary != w.Since.Primary || interrupted && from.Primary == "")
+	mayHaveFailedOver := interrupted && from.Primary == ""
+	otherPrimary := !isFirst && (from.Primary != w.Since.Primary || mayHaveFailedOver)
 	isNew = !isFirst && shown != w.write
 	switch {
 	case isFirst, interrupted, otherPrimary:

@@ -42,7 +42,8 @@ func (s *localSearch) choose(timeout time.Duration, hasCredentials bool) (*local
 	if endpoints.Changed && s.name != "" {
 		return nil, exit.Misuse("--local cannot be used with --endpoints or RAFTLOCK_ENDPOINTS")
 	}
-	if endpoints.Changed || hasCredentials && s.name == "" && acceptsConnections(s.server) {
+	prefersDefault := hasCredentials && s.name == ""
+	if endpoints.Changed || prefersDefault && acceptsConnections(s.server) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(s.cmd.Context(), min(timeout, greetLimit))

@@ -128,6 +128,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/join/contacts",     // likewise
 		"github.com/raftlock/raftlock/internal/join/links",        // likewise
 		"github.com/raftlock/raftlock/internal/join/liverecovery", // likewise
+		"github.com/raftlock/raftlock/internal/join/arbitration",  // likewise
 		"github.com/raftlock/raftlock/internal/join/mandate",      // likewise
 		"github.com/raftlock/raftlock/internal/join/workcopy",     // likewise
 		"github.com/raftlock/raftlock/internal/base/statustext",   // likewise

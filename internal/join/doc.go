@@ -13,6 +13,7 @@
 // These observe, and carry the decisions out:
 //
 //	instance      one instance, with its disk, its peer port and its node
+//	arbitration   an instance's side of its arbiter: the record, the mandate, finished work and the secret
 //	protocol      the messages between instances
 //	links         the streams that carry those
 //	contacts      who was heard lately, and what the addresses behind Join have said

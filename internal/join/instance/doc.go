@@ -15,8 +15,11 @@
 // A newcomer finds the others behind Join (lookup.go), or at the last writer of the arbiter's record (environment.go).
 // Without Join, address.go chooses the network on which they talk.
 //
-// A node never forms a cluster by itself. With an arbiter, a takeover does: arbiter.go leads to it. An operator
+// A node never forms a cluster by itself. With an arbiter, a takeover does (takeover.go). An operator
 // can ask for a bootstrap (bootstrap.go), or for a live recovery (coordinator.go, survivor.go).
+//
+// An instance never reads or writes the arbiter's record. Its arbitration.Keeper does, and owns all that is known
+// of it. arbiter.go has what the keeper may ask of the instance.
 //
 // One goroutine, run, alone changes the disk and the role. The others share what they learn in knowledge.
 //

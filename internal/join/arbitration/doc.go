@@ -1,0 +1,16 @@
+// Package arbitration is an instance's side of its arbiter. Only its Keeper reads and writes the arbiter's record
+// and the rows of finished work. It also owns the node's mandate, and the generated secret.
+//
+//	keeper := arbitration.New(cfg, host, life)
+//	keeper.Start(log)
+//	...                              // the instance runs, and its node stops
+//	err := keeper.MarkClosed(readLog)
+//
+// mandate.Machine decides when the keeper visits the arbiter, and what it does there. visit.go tells the machine
+// the situation, and carries its steps out. record.go reads and writes the record, and renewal.go renews it.
+// takeover.go begins a generation, and closing.go ends one. workrow.go saves finished work, and secret.go
+// admits newcomers. status.go and log.go tell operators about all of this.
+//
+// The keeper reaches its instance only through Host. The instance reports to the keeper only through the
+// events of State.
+package arbitration

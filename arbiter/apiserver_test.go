@@ -28,7 +28,7 @@ func TestServiceAccountDirIsReadAsOtherVariablesAre(t *testing.T) {
 	api, _ := inPod(t)
 	for _, value := range []string{`"` + api.Dir + `"`, api.Dir + "\r", " '" + api.Dir + "'\r"} {
 		t.Setenv("RAFTLOCK_SERVICE_ACCOUNT_DIR", value)
-		must(t, arbiter.Kubernetes("billing").(interface{ Validate() error }).Validate())
+		must(t, arbiter.Describe(arbiter.Kubernetes("billing")).Invalid)
 	}
 	t.Setenv("RAFTLOCK_SERVICE_ACCOUNT_DIR", `"`+api.Dir)
 	wantInvalid(t, arbiter.Kubernetes("billing"), "correct RAFTLOCK_SERVICE_ACCOUNT_DIR")

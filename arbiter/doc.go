@@ -15,6 +15,8 @@
 // A store of your own implements [Store], and needs a cluster secret. Also implement [PrimaryStore] if you can,
 // because without it recoveries are slower, and a failover of the store can give a lock two holders.
 //
+// A store that wraps another one, for example to measure it, must have the method Unwrap: see [Wrapper].
+//
 // Only Join can detect that instances have different records: they then form one cluster, and report that the
 // arbiter is off. The voters other than the leader renew the record eight times in a grace period. The default
 // grace period suits a Lease in a replicated control plane, but not the upgrades of a single one.
@@ -64,7 +66,7 @@
 // a restore or a failover. Rows that have emptied are used again, so their number follows the most records that
 // you have had at once.
 //
-// A Lease, or a store of your own, has the records in each renewal. It holds 64 KiB, compressed, which is
+// A Lease, or another store that is no [WorkStore], has the records in each renewal. It holds 64 KiB, compressed, which is
 // enough for 500 jobs, or for about 1 000 records of Once. It leaves out the jobs' history to make room. When
 // it is full, new work is refused with ErrRateLimit before it runs, and the error names that limit.
 //

@@ -60,9 +60,9 @@ func (s *leaseStore) String() string {
 	return "Lease " + strings.TrimPrefix(s.namespace+"/"+s.name, "/")
 }
 
-func (s *leaseStore) RecordName() string { return s.name }
+func (s *leaseStore) Describe() Description { return Description{Name: s.name, Invalid: s.validate()} }
 
-func (s *leaseStore) Validate() error {
+func (s *leaseStore) validate() error {
 	if len(s.name) > 253 || !leaseName.MatchString(s.name) {
 		return fmt.Errorf("arbiter: invalid name of a Lease %.64q: want up to 253 lower-case letters, digits, '-' and '.', with a letter or digit at each end", s.name)
 	}
@@ -117,7 +117,7 @@ func (s *leaseStore) Swap(ctx context.Context, version string, record []byte) er
 
 // get returns the Lease, or a new one if it is missing.
 func (s *leaseStore) get(ctx context.Context) (*lease, error) {
-	if err := s.Validate(); err != nil {
+	if err := s.validate(); err != nil {
 		return nil, err
 	}
 	var l *lease

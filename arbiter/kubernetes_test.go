@@ -71,7 +71,7 @@ func TestKubernetesRefusesBadNames(t *testing.T) {
 	for _, name := range []string{"", "Billing", "a/b", "../secrets/x", "a?watch=1", "-a", "a.", "a..b", "a\n", strings.Repeat("n", 254)} {
 		wantInvalid(t, arbiter.Kubernetes(name), "invalid name of a Lease")
 	}
-	must(t, arbiter.Kubernetes("a-1.b").(interface{ Validate() error }).Validate())
+	must(t, arbiter.Describe(arbiter.Kubernetes("a-1.b")).Invalid)
 }
 
 func TestEmptyLeaseIsNoRecordAndKeepsWhatOthersWrote(t *testing.T) {

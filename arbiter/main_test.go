@@ -28,7 +28,7 @@ func wantText(t *testing.T, err error, text string) {
 // wantInvalid checks that each method of the store reports the same fault.
 func wantInvalid(t *testing.T, store arbiter.Store, text string) {
 	t.Helper()
-	wantText(t, store.(interface{ Validate() error }).Validate(), text)
+	wantText(t, arbiter.Describe(store).Invalid, text)
 	_, _, err := store.Load(t.Context())
 	wantText(t, err, text)
 	wantText(t, store.Swap(t.Context(), "", []byte("first")), text)

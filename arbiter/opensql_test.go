@@ -31,14 +31,6 @@ func init() {
 	sql.Register("renamed", &sqliteDriver{})
 }
 
-// described has the methods that package embed looks for.
-type described interface {
-	KeepsSecrets() bool
-	IsLocal() bool
-	Location() string
-	Warnings() []string
-}
-
 func TestOpenSQLRefusesBadArguments(t *testing.T) {
 	const source = "postgres://app:hunter2@db/shop"
 	for _, variable := range []string{"PGHOST", "PGPORT", "PGDATABASE", "PGUSER", "PGSERVICE", "PGOPTIONS"} {
@@ -86,7 +78,7 @@ func TestLocationIdentifiesDatabaseAndRow(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	location := func(driver, source, name string) string {
-		return arbiter.OpenSQL(driver, source, name).(described).Location()
+		return arbiter.Describe(arbiter.OpenSQL(driver, source, name)).Location
 	}
 	seen := map[string]bool{"": true}
 	for driver, groups := range map[string][][]string{
@@ -121,7 +113,7 @@ func TestLocationIdentifiesDatabaseAndRow(t *testing.T) {
 		}
 	}
 	for _, schema := range []string{"staging", "production"} {
-		in := arbiter.InSchema(arbiter.OpenSQL("echo", "postgres://app@db/shop", "billing"), schema).(described).Location()
+		in := arbiter.Describe(arbiter.InSchema(arbiter.OpenSQL("echo", "postgres://app@db/shop", "billing"), schema)).Location
 		if seen[in] {
 			t.Errorf("the location ignores the schema %s", schema)
 		}
@@ -146,12 +138,12 @@ func TestStoresDescribeThemselves(t *testing.T) {
 		{arbiter.SQL(&sql.DB{}, fence.MySQL, "billing\r"), false, false, true},
 		{arbiter.SQL(&sql.DB{}, fence.PostgreSQL, "billing "), false, false, true},
 	} {
-		s := tt.store.(described)
-		if !s.KeepsSecrets() || s.IsLocal() != tt.local || (s.Location() != "") != tt.located || (s.Warnings() != nil) != tt.warned {
-			t.Errorf("store %d: secrets %v, local %v, location %q, warnings %q", i, s.KeepsSecrets(), s.IsLocal(), s.Location(), s.Warnings())
+		s := arbiter.Describe(tt.store)
+		if !s.KeepsSecrets || s.Local != tt.local || (s.Location != "") != tt.located || (s.Warnings != nil) != tt.warned {
+			t.Errorf("store %d: secrets %v, local %v, location %q, warnings %q", i, s.KeepsSecrets, s.Local, s.Location, s.Warnings)
 		}
 	}
-	if _, ok := arbiter.Kubernetes("billing").(interface{ KeepsSecrets() bool }); ok {
+	if arbiter.Describe(arbiter.Kubernetes("billing")).KeepsSecrets {
 		t.Error("a Lease offers to keep secrets")
 	}
 }

@@ -15,8 +15,6 @@ import (
 // Without an ID, a process that starts after a failover cannot know of it. So restarted voters go on
 // at once only if all of them are back. If the failover has lost the writes of an instance that they
 // cannot reach, a lock can get two holders.
-//
-// A wrapper around a store of this package must pass LoadFromPrimary on.
 type PrimaryStore interface {
 	Store
 

@@ -31,15 +31,7 @@ func literal(text string) string {
 	return `E'` + strings.NewReplacer(`\`, `\\`, `'`, `''`, `;`, `\x3B`).Replace(text) + `'`
 }
 
-// Exposure returns a warning if the table is open to visitors or to all roles. It returns "" until a call has succeeded.
-func (s *sqlStore) Exposure() string {
-	if warning := s.exposure.Load(); warning != nil {
-		return *warning
-	}
-	return ""
-}
-
-// checkExposure asks once. It only leads to a warning, so a server may refuse it.
+// checkExposure asks once whether the table is open to visitors or to all roles. It only leads to a warning, so a server may refuse it.
 func (s *sqlStore) checkExposure(ctx context.Context, conn *connection, stmts *statements) {
 	if stmts.dialect != fence.PostgreSQL || !s.exposure.CompareAndSwap(nil, new("")) {
 		return

@@ -9,10 +9,8 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// Route tells package embed how this machine reaches the database. client is the address from which the
-// server sees the connection, which is another machine's behind NAT or a pooler. server is the host that
-// the driver has dialled. Each is "" if it is not known.
-func (s *sqlStore) Route(ctx context.Context) (client, server string) {
+// route is Description.Route.
+func (s *sqlStore) route(ctx context.Context) (client, server string) {
 	if s.local {
 		return "", ""
 	}

@@ -85,28 +85,17 @@ func newSQLStore(pool pool, name string) *sqlStore {
 	return s
 }
 
-func (s *sqlStore) String() string  { return fmt.Sprintf("row %q of table %s", s.name, tableName) }
-func (s *sqlStore) Validate() error { return s.invalid }
+func (s *sqlStore) String() string { return fmt.Sprintf("row %q of table %s", s.name, tableName) }
 
-// RecordName lets a user of the raftlock command choose among several clusters.
-func (s *sqlStore) RecordName() string { return s.name }
-
-// KeepsSecrets tells package embed that instances may share a generated secret through the record.
-func (s *sqlStore) KeepsSecrets() bool { return true }
-
-// IsLocal reports whether the database is SQLite, so that all instances run on this host.
-func (s *sqlStore) IsLocal() bool { return s.local }
-
-// Location returns a hash that identifies the database and the row across restarts, or "" if the
-// store has no data source name.
-func (s *sqlStore) Location() string { return s.location }
-
-// Warnings returns what package embed logs about the arguments.
-func (s *sqlStore) Warnings() []string {
-	if !hasInvisibleCharacters(s.name) {
-		return nil
+func (s *sqlStore) Describe() Description {
+	d := Description{Name: s.name, Invalid: s.invalid, KeepsSecrets: true, Local: s.local, Location: s.location, Route: s.route}
+	if hasInvisibleCharacters(s.name) {
+		d.Warnings = append(d.Warnings, fmt.Sprintf("the arbiter's name %q has control characters or outer spaces; an instance that spells it without them uses another record", s.name))
 	}
-	return []string{fmt.Sprintf("the arbiter's name %q has control characters or outer spaces; an instance that spells it without them uses another record", s.name)}
+	if warning := s.exposure.Load(); warning != nil && *warning != "" {
+		d.Warnings = append(d.Warnings, *warning)
+	}
+	return d
 }
 
 func hasInvisibleCharacters(name string) bool {

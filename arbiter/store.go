@@ -18,6 +18,8 @@ var ErrConflict = errors.New("the arbiter's record has changed")
 // The methods may be called concurrently, and must return soon after ctx ends. If a Store is also
 // an [io.Closer], a member calls Close when it ends, to free what the Store has reserved. The Store
 // must still work after that, because several members may share it.
+//
+// A store may also be a [PrimaryStore], a [WorkStore] or a [DescribedStore]. A store around another one is a [Wrapper].
 type Store interface {
 	// Load returns the record and its version, as of the latest Swap that has succeeded. It must
 	// not read from a cache or a replica. If there is no record, it returns nil, "" and no error.

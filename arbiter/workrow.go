@@ -9,8 +9,24 @@ import (
 	"fmt"
 )
 
-// The methods in this file are for the member alone. They keep its finished work in numbered rows
-// beside the record. Versions and errors are as for the record.
+// A WorkStore is a [Store] that keeps finished work in numbered rows beside the record, so that a cluster can
+// have any amount of it. The SQL stores of this package are such. Any other store has a limited copy in the record.
+//
+// All instances of a cluster must agree on this: an instance whose store has no rows refuses a record that refers
+// to rows. Content, versions and errors are as for the record. Rows count from 0, and are never deleted.
+type WorkStore interface {
+	Store
+
+	// LoadWork returns the rows from a number on, or the first few of them. A missing one has the version "".
+	// It returns none if no row follows.
+	LoadWork(ctx context.Context, from int) (work [][]byte, versions []string, err error)
+
+	// WorkVersion returns the version of a row without its content, or "" if it is missing.
+	WorkVersion(ctx context.Context, row int) (string, error)
+
+	// SwapWork is Swap for a row. It returns the new version.
+	SwapWork(ctx context.Context, row int, version string, work []byte) (next string, err error)
+}
 
 // rowsPerLoad bounds one answer to about a megabyte.
 const rowsPerLoad = 128
@@ -28,7 +44,6 @@ func (s *sqlStore) workName(row int) string {
 	return fmt.Sprintf("%s%x%s", prefix, sha256.Sum256([]byte(s.name)), suffix)
 }
 
-// LoadWork returns the rows from a number on, or the first few of them. A missing one has the version "".
 func (s *sqlStore) LoadWork(ctx context.Context, from int) ([][]byte, []string, error) {
 	place, names := map[string]int{}, make([]any, rowsPerLoad)
 	for i := range names {
@@ -57,7 +72,6 @@ func (s *sqlStore) LoadWork(ctx context.Context, from int) ([][]byte, []string, 
 	return work[:n], versions[:n], nil
 }
 
-// WorkVersion does not transfer the row's content.
 func (s *sqlStore) WorkVersion(ctx context.Context, row int) (string, error) {
 	var version string
 	err := s.do(ctx, "check the finished work of", func(ctx context.Context, conn *connection, stmts *statements) error {
@@ -73,7 +87,6 @@ func (s *sqlStore) WorkVersion(ctx context.Context, row int) (string, error) {
 	return version, nil
 }
 
-// SwapWork returns the new version.
 func (s *sqlStore) SwapWork(ctx context.Context, row int, version string, work []byte) (string, error) {
 	w := write{name: s.workName(row), version: version, next: rand.Text(), content: string(work)}
 	if err := s.do(ctx, "write the finished work of", w.run); err != nil {

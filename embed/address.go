@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/adapter/locate"
 	"github.com/raftlock/raftlock/internal/join/instance"
 )
@@ -68,15 +69,7 @@ func (c *Config) locator() instance.Locator {
 	if c.late == nil || !c.findsPeersByRecord() {
 		return nil
 	}
-	if store, ok := c.Arbiter.(routedStore); ok {
-		return routeLocator{c, locate.NewChooser(store.Route)}
-	}
-	return routeLocator{c, locate.NewChooser(nil)}
-}
-
-// routedStore is a store of package arbiter for a SQL database.
-type routedStore interface {
-	Route(context.Context) (client, server string)
+	return routeLocator{c, locate.NewChooser(arbiter.Describe(c.Arbiter).Route)}
 }
 
 type routeLocator struct {

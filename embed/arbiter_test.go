@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
@@ -30,9 +31,9 @@ type database struct {
 
 func newDatabase(t *testing.T) database { return database{new(arbitertest.Memory), t.TempDir()} }
 
-func (database) KeepsSecrets() bool { return true }
-func (database) IsLocal() bool      { return true }
-func (d database) Location() string { return d.location }
+func (d database) Describe() arbiter.Description {
+	return arbiter.Description{KeepsSecrets: true, Local: true, Location: d.location}
+}
 
 func (d database) text(t *testing.T) string {
 	data, _, err := d.Load(t.Context())

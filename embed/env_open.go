@@ -33,11 +33,6 @@ func (c *Config) applyEnvironment() error {
 	for _, warning := range c.env.warnings {
 		log.Warn(warning)
 	}
-	if store, ok := c.Arbiter.(interface{ Warnings() []string }); ok {
-		for _, warning := range store.Warnings() {
-			log.Warn(warning)
-		}
-	}
 	yield := func(variables string, files *TLSFiles, read TLSFiles, own *tls.Config) {
 		if read != (TLSFiles{}) && *files == read && (c.Secret != "" || replaces(own, read)) {
 			*files = TLSFiles{}

@@ -48,11 +48,7 @@ func (c *Config) validateJoin() error {
 	if err := (protocol.InitRequest{Pause: c.InitPause}).Validate(); err != nil {
 		fault("InitPause", "%v", err)
 	}
-	if store, ok := c.Arbiter.(interface{ Validate() error }); ok {
-		if err := store.Validate(); err != nil {
-			fault("Arbiter", "%v", err)
-		}
-	}
+	c.validateArbiter(fault)
 	c.validateJoinAddresses(fault)
 	c.validateCommon(fault)
 	return errors.Join(errs...)

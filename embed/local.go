@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/adapter/localsocket"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/serve/guard"
@@ -77,12 +78,8 @@ func (a *assembly) greeting() localsocket.Greeting {
 	if cfg.ClientListener != nil {
 		g.Listens = cfg.ClientListener.Addr().String()
 	}
-	if store, ok := cfg.Arbiter.(interface{ RecordName() string }); ok {
-		g.Arbiter = store.RecordName()
-	}
-	if store, ok := cfg.Arbiter.(sqlStore); ok {
-		g.Location = store.Location()
-	}
+	store := arbiter.Describe(cfg.Arbiter)
+	g.Arbiter, g.Location = store.Name, store.Location
 	return g
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/raftlock/raftlock/arbiter"
 )
 
+var _ arbiter.WorkStore = arbiterLink{}
+
 // workRow is a row of finished work, as in a SQL arbiter. All faults apply to those rows too.
 type workRow struct {
 	data    []byte

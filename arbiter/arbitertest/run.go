@@ -24,7 +24,8 @@ type Record struct {
 }
 
 // Run checks the contract of [arbiter.Store] in subtests. It calls newRecord once for each.
-// If the store is an [arbiter.PrimaryStore], Run checks that contract too. Its primary must not change meanwhile.
+// If the store is an [arbiter.PrimaryStore] or an [arbiter.WorkStore], Run checks those contracts too.
+// Its primary must not change meanwhile.
 func Run(t *testing.T, newRecord func(t *testing.T) Record) {
 	t.Helper()
 	for _, c := range checks() {
@@ -49,6 +50,7 @@ func checks() []check {
 		{"ended context", checkEndedContext},
 		{"use after Close", checkUseAfterClose},
 		{"primary", checkPrimary},
+		{"work", checkWork},
 	}
 }
 
@@ -74,7 +76,7 @@ func (c check) run(tb testing.TB, r Record) {
 
 func (t *trial) close() {
 	for _, store := range []arbiter.Store{t.a, t.b} {
-		if closer, ok := store.(io.Closer); ok {
+		if closer, ok := arbiter.As[io.Closer](store); ok {
 			if err := closer.Close(); err != nil {
 				t.Errorf("Close: %v", err)
 			}
@@ -226,7 +228,7 @@ func checkPrimary(t *trial) {
 	var first *arbiter.Primary
 	check := func(record, version string) {
 		for _, store := range []arbiter.Store{t.a, t.b} {
-			primary, ok := store.(arbiter.PrimaryStore)
+			primary, ok := arbiter.As[arbiter.PrimaryStore](store)
 			if !ok {
 				return
 			}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/access"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
@@ -21,9 +22,9 @@ import (
 // database says of itself what a SQLite store does.
 type database struct{ *arbitertest.Memory }
 
-func (database) KeepsSecrets() bool { return true }
-func (database) IsLocal() bool      { return true }
-func (database) Location() string   { return "" }
+func (database) Describe() arbiter.Description {
+	return arbiter.Description{KeepsSecrets: true, Local: true}
+}
 
 // startWithArbiter starts an instance for each configuration, in a cache directory of the test's own.
 func startWithArbiter(t *testing.T, db database, configs ...embed.Config) (all []*embed.Member) {

@@ -32,7 +32,7 @@ func TestOpenSQLOnSQLite(t *testing.T) {
 		for _, store := range []arbiter.Store{arbiter.OpenSQL("sqlite", ":memory:", "billing"), arbiter.OpenSQLConnector(memory, "billing")} {
 			_, _, err := closing(t, store).Load(t.Context())
 			wantText(t, err, "name a file")
-			if !store.(interface{ IsLocal() bool }).IsLocal() {
+			if !arbiter.Describe(store).Local {
 				t.Error("SQLite is not local")
 			}
 		}

@@ -81,11 +81,7 @@ func checkArbiter(t *testing.T, d database) {
 func checkWorkRow(t *testing.T, d database, pool *sql.DB) {
 	for _, name := range []string{"jobs", "jobs:0000002", strings.Repeat("j", 255) + "1", strings.Repeat("j", 255) + "2"} {
 		store := openArbiter(t, d, pool, name)
-		rows := store.(interface {
-			LoadWork(context.Context, int) ([][]byte, []string, error)
-			WorkVersion(context.Context, int) (string, error)
-			SwapWork(context.Context, int, string, []byte) (string, error)
-		})
+		rows := store.(arbiter.WorkStore)
 		must(t, store.Swap(t.Context(), "", []byte("record")))
 		var want []string
 		for _, next := range []string{"first", strings.Repeat("é", arbiter.MaxRecordBytes/2), "last"} {

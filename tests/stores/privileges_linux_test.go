@@ -30,7 +30,7 @@ func TestNewTablesAreClosedToVisitors(t *testing.T) {
 	exposure := func(driver, source string) string {
 		store := closing(t, arbiter.OpenSQL(driver, source, "billing"))
 		renewRecord(t, store)
-		return store.(interface{ Exposure() string }).Exposure()
+		return strings.Join(arbiter.Describe(store).Warnings, "")
 	}
 	for driver, own := range map[string]string{"pgx": source, "postgres": source, "pg": bunURL(t, source)} {
 		execAll(t, admin, "DROP TABLE IF EXISTS raftlock_arbiter, raftlock_fences, raftlock_fences_runs")

@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strconv"
 	"time"
 
@@ -37,7 +38,8 @@ func main() {
 	home, store := must(os.MkdirTemp("", "home")), arbiter.OpenSQL("sqlite", "db", "billing")
 	defer os.RemoveAll(home)
 	check(os.Setenv("XDG_CACHE_HOME", home))
-	name := sha256.Sum256(fmt.Appendf(nil, `%q %q "" ""`, must(os.Hostname()), store.(interface{ Location() string }).Location()))
+	location := reflect.ValueOf(store).Elem().FieldByName("location").String() // the builds share no method for it
+	name := sha256.Sum256(fmt.Appendf(nil, `%q %q "" ""`, must(os.Hostname()), location))
 	prefix := fmt.Sprintf("v2-%x-", name[:8])
 	places := map[string]string{"directory": home + "/raftlock/" + prefix, "mirror": fmt.Sprintf("/dev/shm/raftlock-%d/%s", os.Getuid(), prefix)}
 	if os.Args[1] == "write" {

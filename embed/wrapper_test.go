@@ -1,0 +1,48 @@
+package embed
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
+)
+
+type (
+	opaque     struct{ arbiter.Store }
+	passesOn   struct{ arbiter.PrimaryStore }
+	unwrapping struct{ arbiter.Store }
+)
+
+func (u unwrapping) Unwrap() arbiter.Store { return u.Store }
+
+func TestWrapperThatHidesFailoversIsRefused(t *testing.T) {
+	lease, own := arbiter.Kubernetes("billing"), new(arbitertest.Memory)
+	for name, c := range map[string]struct {
+		store   arbiter.Store
+		refused bool
+	}{
+		"embedded":                  {opaque{lease}, true},
+		"pointer":                   {&opaque{lease}, true},
+		"inside a good wrapper":     {unwrapping{opaque{lease}}, true},
+		"with Unwrap":               {unwrapping{unwrapping{lease}}, false},
+		"passes LoadFromPrimary on": {passesOn{lease.(arbiter.PrimaryStore)}, false},
+		"a store of the user's own": {own, false},
+		"a wrapper around such":     {opaque{own}, false},
+	} {
+		_, err := Open(Config{Arbiter: c.store, Voters: -1})
+		if refused := strings.Contains(err.Error(), "add the method Unwrap"); refused != c.refused {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestWrapperKeepsTheDescriptionOfItsStore(t *testing.T) {
+	cfg := Config{Arbiter: unwrapping{newDatabase(t)}}
+	if !cfg.needsGeneratedSecret() || !cfg.hasLocalArbiter() {
+		t.Error("the wrapper hides that its store keeps secrets, or that it is local")
+	}
+	if _, err := Open(Config{Arbiter: unwrapping{arbiter.Kubernetes("Bad Name")}}); err == nil || !strings.Contains(err.Error(), "invalid name") {
+		t.Errorf("a wrapped store with a bad name: %v", err)
+	}
+}

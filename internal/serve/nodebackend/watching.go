@@ -96,7 +96,7 @@ func (c *Backend) sleep(ctx context.Context, op string, changed <-chan struct{},
 	patience := min(electionPatience*m.cfg.ElectionTimeout, m.loop.Patience())
 	limit := m.life.Clock.NewTimer(patience)
 	defer limit.Stop()
-	if c.once { // its caller goes to another member
+	if c.retries == Never { // its caller goes to another member
 		patience = 0
 	}
 	var cutOff <-chan time.Time // nil while changes can arrive

@@ -16,13 +16,13 @@ import "context"
 //   - [ErrRateLimit] if the cluster has reached a limit. Retry later.
 //   - [ErrTimeout] or [ErrClientClosed].
 //
-// To wrap a client, embed it in your type. raftlock reads the embedded field to find the client's
-// logger, clock, instance name and counter of lost locks, unless the struct has a mutex. So if you
-// replace the client while the wrapper is in use, keep the mutex for that in the same struct.
+// To wrap a client, embed it in your type. A wrapper that passes on each call's context and error changes
+// nothing that [Do], [Lead] or a job does. Logging and the count of lost locks work behind it, too.
 //
-// With any mutex, or with the client in a named field, logging and counting still work. But such a
-// wrapper hides the simulated clock of a testcluster client, and the instance name. To keep the
-// name, add a method InstanceName() string that returns the Name of your embed.Member.
+// raftlock reads the embedded field to find the instance's name, and the simulated clock of a testcluster
+// client, unless the struct has a mutex. So if you replace the client while the wrapper is in use, keep the
+// mutex for that in the same struct. With any mutex, or with the client in a named field, a wrapper hides
+// those two. To keep the name, add a method InstanceName() string that returns the Name of your embed.Member.
 //
 // A wrapper must not change the RequestID of an Acquire, or drop its context's values.
 // Otherwise cancelling a retry or duplicate can release a grant that is in use, and the lock gets

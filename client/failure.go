@@ -95,6 +95,9 @@ func endedUnsent(ctx context.Context, err error) bool {
 // had an unknown outcome, but no wait survives a recovery.
 func isPaused(err error) bool { return detailsOf(err)["recovery"] != "" }
 
+// precedesTakeover reports whether a call has failed in an instance that counts down to a takeover.
+func precedesTakeover(err error) bool { return detailsOf(err)[failure.DetailTakeover] != "" }
+
 // stillUnknown is the error of a call after one that may have left a grant. A client in process
 // tells only of the later call, and may say that nothing was proposed.
 func stillUnknown(err error) error {

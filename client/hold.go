@@ -209,7 +209,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 				set.guard(func() { err = check(h) })
 			}
 			if err == nil {
-				err = o.explain(ctx, c, set.handOver(nil), 0)
+				err = o.explain(ctx, set.handOver(nil), 0)
 			}
 			if err == nil {
 				set.limit(o.maxHold)

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
-	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -53,7 +53,11 @@ func (l *holder) reportLoss(cause error, diagnosis *pb.Loss) {
 	if errors.Is(cause, ErrMaxHold) {
 		diagnosis = &pb.Loss{Holder: l.clientID, Token: l.version, NotRenewed: true}
 	}
-	clientenv.CountLostLock(l.client, l.host)
+	if counter, ok := l.client.(metrics.LossCounter); ok {
+		counter.CountLostLock()
+	} else if l.host != nil {
+		l.host.CountLostLock()
+	}
 	if diagnosis != nil && l.host != nil {
 		l.host.Reporter().Lost(l.caller, l.lockID, diagnosis)
 	}

@@ -112,7 +112,7 @@ func (o *holdOptions) giveUp(ctx context.Context, set holderSet, begun time.Time
 	for _, l := range set {
 		if loss := l.loss(); loss != nil && (!isOver || !hasExpired(loss)) {
 			late = late || errors.Is(loss, errExpired)
-			err = o.about(l.lockID).explain(ctx, l.client, loss, 0)
+			err = o.about(l.lockID).explain(ctx, loss, 0)
 		}
 		l.end(errReleased)
 	}

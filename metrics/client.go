@@ -17,7 +17,8 @@ type ClientSource interface {
 }
 
 // LossCounter is implemented by clients that count lost locks. client.Do, client.Hold and lock
-// handles call it when they lose a lock. A client wrapper should forward the call.
+// handles call it when they lose a lock. Behind a wrapper without this method, they count at the client
+// that has acquired the lock. A wrapper with the method should forward the call.
 type LossCounter interface {
 	// CountLostLock counts one lost lock. It must not block, and must not call any method of the
 	// holder.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/metrics"
 )
 
 const scope = "github.com/raftlock/raftlock/oteltrace"
@@ -36,7 +38,16 @@ const (
 func Wrap(c client.Client, provider trace.TracerProvider) client.Client {
 	t := &traced{Client: c, tracer: provider.Tracer(scope), clock: clientenv.Clock(c)}
 	t.mu.holds = map[int64]*hold{}
+	if counter, ok := c.(metrics.LossCounter); ok {
+		return counting{t, counter}
+	}
 	return t
+}
+
+// counting is traced around a client that counts lost locks. Behind any other, the call's report leads to the counter.
+type counting struct {
+	*traced
+	metrics.LossCounter
 }
 
 type traced struct {
@@ -58,12 +69,10 @@ type hold struct {
 	renewals int // under way
 }
 
-// Clock and InstanceName are for package clientenv, which does not look behind a mutex.
+// Clock, InstanceName and Logger are for package clientenv, which does not look behind a mutex.
 func (t *traced) Clock() clock.Clock   { return t.clock }
 func (t *traced) InstanceName() string { return clientenv.Instance(t.Client) }
-
-// CountLostLock implements metrics.LossCounter.
-func (t *traced) CountLostLock() { clientenv.CountLostLock(t.Client, nil) }
+func (t *traced) Logger() *slog.Logger { return clientenv.OwnLogger(t.Client) }
 
 func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	if req == nil {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/reused"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
+	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/oteltrace"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -215,6 +217,28 @@ func TestHoldHasTheNameAndClockOfTheTracedClient(t *testing.T) {
 		time.Sleep(time.Second)
 		if !errors.Is(held.Err(), client.ErrLockLost) {
 			t.Errorf("after its TTL, the hold reports %v", held.Err())
+		}
+	})
+}
+
+func TestLostLockIsCountedBehindAnyWrapper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, _ := newProvider(t)
+		cluster := testcluster.New(t, 1, testcluster.WithGRPC())
+		cfg := cluster.ClientConfig()
+		cfg.EnableMetrics = true
+		locks, err := client.Dial(cfg)
+		must(t, err)
+		defer locks.Close()
+		for i, inner := range []client.Client{locks, wrappers.Plain{Client: locks}, wrappers.Hide(locks)} {
+			_ = client.Do(t.Context(), oteltrace.Wrap(inner, provider), "a", func(ctx context.Context, _ int64) error {
+				<-ctx.Done()
+				return nil
+			}, client.WithMaxHold(time.Second))
+			synctest.Wait()
+			if lost := locks.GetMetrics().(metrics.ClientSource).Measured().LocksLost; lost != uint64(i+1) {
+				t.Errorf("around %T, the count is %d, want %d", inner, lost, i+1)
+			}
 		}
 	})
 }

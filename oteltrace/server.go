@@ -42,7 +42,7 @@ func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 		ctx = propagation.TraceContext{}.Extract(ctx, headers(md))
 		ctx, span := tracer.Start(ctx, info.FullMethod[1:], trace.WithSpanKind(trace.SpanKindServer))
 		defer span.End()
-		if named, ok := req.(interface{ GetLockId() string }); ok {
+		if named, ok := req.(lockRequest); ok {
 			// Nobody has checked the name yet, and the span outlives the call. So it gets a short copy.
 			span.SetAttributes(lockKey.String(fmt.Sprintf("%.*s", input.MaxID, named.GetLockId())))
 		}
@@ -55,6 +55,9 @@ func ServerOption(provider trace.TracerProvider) grpc.ServerOption {
 		return answer, err
 	})}
 }
+
+// lockRequest is a generated request that names a lock.
+type lockRequest interface{ GetLockId() string }
 
 // observer is an option that need not see the calls on a stream.
 type observer struct{ grpc.ServerOption }

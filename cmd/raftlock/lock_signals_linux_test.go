@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -73,7 +74,7 @@ func TestSecondInterruptDoesNotCrash(t *testing.T) {
 // diesOfInterrupt waits for the end of a program, and reports whether SIGINT has ended it.
 func diesOfInterrupt(p *program) bool {
 	p.end()
-	return p.ProcessState.Sys().(interface{ Signal() unix.Signal }).Signal() == unix.SIGINT
+	return p.ProcessState.Sys().(syscall.WaitStatus).Signal() == unix.SIGINT
 }
 
 // A SIGTERM may come while a certificate is read. It must not be taken for a ^C.
@@ -442,7 +443,7 @@ func TestLockDiesOfInterrupt(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.end()
-	if status := p.ProcessState.Sys().(interface{ Signal() unix.Signal }); status.Signal() != unix.SIGINT {
+	if status := p.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != unix.SIGINT {
 		t.Errorf("it ended with %v: %s", p.ProcessState, p.err.String())
 	}
 	eventually(t, "the lock is free", func() bool { return f.owner("a") == "" })
@@ -455,7 +456,7 @@ func TestExitDoesNotOvertakeTheInterrupt(t *testing.T) {
 		p := newProgram(t, "", nil)
 		p.Env = append(p.Env, asEnv+"=interrupted")
 		p.run()
-		if status := p.ProcessState.Sys().(interface{ Signal() unix.Signal }); status.Signal() != unix.SIGINT {
+		if status := p.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != unix.SIGINT {
 			t.Fatalf("it ended with %v: %s", p.ProcessState, &p.err)
 		}
 	}

@@ -18,13 +18,11 @@ type base struct {
 	Client
 	clock  clock.Clock
 	logger *slog.Logger
-	losses int
 }
 
 func (b *base) Clock() clock.Clock   { return b.clock }
 func (b *base) InstanceName() string { return "web-1" }
 func (b *base) Logger() *slog.Logger { return b.logger }
-func (b *base) CountLostLock()       { b.losses++ }
 
 type plain struct{ Client }
 
@@ -42,9 +40,8 @@ func (r renamed) InstanceName() string { return r.name }
 
 func TestLookupsFollowEmbeddedClients(t *testing.T) {
 	b := &base{clock: clock.NewWarp().Clock(), logger: slog.Default()}
-	for i, c := range []Client{b, plain{b}, &plain{plain{b}}, &nested{Writer: io.Discard, plain: &plain{b}}, renamed{b, ""}} {
-		CountLostLock(c, b)
-		if Clock(c) != b.clock || Instance(c) != "web-1" || !Logger(c, nil).Enabled(t.Context(), slog.LevelWarn) || b.losses != i+1 {
+	for _, c := range []Client{b, plain{b}, &plain{plain{b}}, &nested{Writer: io.Discard, plain: &plain{b}}, renamed{b, ""}} {
+		if Clock(c) != b.clock || Instance(c) != "web-1" || !Logger(c, nil).Enabled(t.Context(), slog.LevelWarn) {
 			t.Errorf("%T hides its client", c)
 		}
 	}
@@ -69,8 +66,8 @@ func TestClientUnderAMutexIsNotRead(t *testing.T) {
 	if Instance(redialing) != "" {
 		t.Error("the field was read without its mutex")
 	}
-	if CountLostLock(redialing, b); b.losses != 1 || !Logger(redialing, b).Enabled(t.Context(), slog.LevelWarn) {
-		t.Error("the wrapper hides the counter or the logger")
+	if !Logger(redialing, b).Enabled(t.Context(), slog.LevelWarn) {
+		t.Error("the wrapper hides the logger")
 	}
 }
 

@@ -13,10 +13,13 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// refusable is a generated response that can carry a refusal.
+type refusable interface{ GetError() *pb.ErrorDetail }
+
 // failureIn returns nil if an answer is what was asked for.
 func failureIn(answer proto.Message) *failure.Failure {
 	var refusal *pb.ErrorDetail
-	if a, ok := answer.(interface{ GetError() *pb.ErrorDetail }); ok {
+	if a, ok := answer.(refusable); ok {
 		refusal = a.GetError()
 	}
 	return failureOfAnswer(refusal, isComplete(answer))

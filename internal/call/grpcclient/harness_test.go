@@ -64,9 +64,9 @@ type remote struct {
 	grpcclient.Inside
 }
 
-func insideOf(c Client) grpcclient.Inside {
-	return c.(interface{ Inside() grpcclient.Inside }).Inside()
-}
+type inspectable interface{ Inside() grpcclient.Inside }
+
+func insideOf(c Client) grpcclient.Inside { return c.(inspectable).Inside() }
 
 // fleet is a network with fake members on it, who answer as a test tells them
 // to.

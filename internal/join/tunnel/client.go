@@ -68,6 +68,13 @@ func (SharedClient) Close() error { return nil }
 // Logger is for package clientenv.
 func (c SharedClient) Logger() *slog.Logger { return c.log }
 
+// CountLostLock implements metrics.LossCounter, so that a user's wrapper can forward it.
+func (c SharedClient) CountLostLock() {
+	if own, ok := c.Client.(callctx.Host); ok {
+		own.CountLostLock()
+	}
+}
+
 // Releases implements callctx.Releaser.
 func (c SharedClient) Releases() *callctx.Releases {
 	if own, ok := c.Client.(callctx.Releaser); ok {

@@ -21,6 +21,9 @@ type Opaque struct{ hidden }
 
 type hidden interface{ client.Client }
 
+// Hide returns c behind an Opaque.
+func Hide(c client.Client) client.Client { return Opaque{c} }
+
 // Each runs a test in virtual time with the client of a member "web-1": directly, and behind each wrapper.
 // log has the member's warnings. Each of them must name the process once.
 func Each(t *testing.T, test func(t *testing.T, locks client.Client, log *testlog.Buffer)) {

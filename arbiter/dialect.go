@@ -150,6 +150,8 @@ func advice(err error, dialect fence.Dialect) string {
 		return "another session has locked the row or the table; end its transaction: "
 	case matches(err, "42P05", "26000"):
 		return "a connection pooler has lost a prepared statement; set default_query_exec_mode=exec for pgx, or binary_parameters=yes for lib/pq: "
+	case matches(err, "22P05", "22021"): // the content of each row is ASCII
+		return "the database's encoding cannot store the arbiter's name; choose a name in ASCII: "
 	case dialect == 0:
 		return ""
 	case isMissingTable(err), matches(err, "42703", "42601", "42883", "Error 1054", "Error 1064", "Error 1170", "Error 1273", "Error 1305",

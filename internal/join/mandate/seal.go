@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/raftlock/raftlock/internal/base/asciijson"
 )
 
 // Signer returns a MAC of a record for each secret of the cluster. It is nil if there is no secret.
@@ -27,9 +29,9 @@ type envelope struct {
 	Secret string          `json:"secret,omitempty"`
 }
 
-// Seal returns the bytes that the arbiter stores.
+// Seal returns the bytes that the arbiter stores. They are ASCII, so a database with any encoding takes them.
 func (r *Record) Seal(sign Signer) ([]byte, error) {
-	text, err := json.Marshal(r)
+	text, err := asciijson.Marshal(r)
 	if err != nil {
 		return nil, err
 	}

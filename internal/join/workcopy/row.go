@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/raftlock/raftlock/internal/base/asciijson"
 	"github.com/raftlock/raftlock/internal/model/command"
 )
 
@@ -54,9 +55,9 @@ func macsOf(row []byte, sign func([]byte) [][]byte) [][]byte {
 	return sign(text)
 }
 
-// Seal returns the bytes that the store keeps.
+// Seal returns the bytes that the store keeps. They are ASCII, so a database with any encoding takes them.
 func (r *Row) Seal(sign func([]byte) [][]byte) []byte {
-	text, _ := json.Marshal(r) // strings and numbers: no error
+	text, _ := asciijson.Marshal(r) // strings and numbers: no error
 	data, _ := json.Marshal(sealedRow{Format: rowFormat, Row: text, MACs: macsOf(text, sign)})
 	return data
 }

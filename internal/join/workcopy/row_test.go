@@ -24,12 +24,15 @@ func sampleRow() *Row {
 }
 
 func TestRowOfVersion1(t *testing.T) {
-	fixture, err := os.ReadFile("testdata/row-version1.json")
+	fixture, err := os.ReadFile("testdata/row-version1-ascii.json")
 	if written := sampleRow().Seal(signer("ours")); err != nil || !bytes.Equal(written, bytes.TrimSpace(fixture)) {
 		t.Fatalf("the format has changed (%v):\n%s", err, written)
 	}
-	if got, err := OpenRow(fixture, signer("ours")); !reflect.DeepEqual(got, sampleRow()) {
-		t.Errorf("%+v, %v", got, err)
+	unescaped, _ := os.ReadFile("testdata/row-version1.json")
+	for _, data := range [][]byte{fixture, unescaped} {
+		if got, err := OpenRow(data, signer("ours")); !reflect.DeepEqual(got, sampleRow()) {
+			t.Errorf("%+v, %v", got, err)
+		}
 	}
 }
 

@@ -152,6 +152,9 @@
 // would exceed 256 bytes. A takeover reads the record's own copy, if it has one, and all rows that are newer
 // than that.
 //
+// The record and the rows escape all characters beyond ASCII, so that no encoding of a database refuses them.
+// See internal/join/workcopy/testdata/row-version1-ascii.json. Readers also accept plain UTF-8.
+//
 // These keys are optional, also in format 1:
 //
 //   - `by_name`, in the record's `current`, `longest` and `closed`: The long TTLs of single locks, with its own

@@ -92,8 +92,8 @@
 // merge:
 //
 //   - If staging starts on a copy, it becomes a cluster of its own, as after a lost quorum, with production's
-//     job records. If you have given it another secret than production, one process must live through that
-//     whole wait.
+//     job records. If you have given it another secret or ClusterName than production, one process must live
+//     through that whole wait.
 //   - If staging's database is refreshed while it runs, the leader replaces the copied record after about 9 s,
 //     and lifts its tokens above the copy's. That takes one election, and holders keep their locks. If the
 //     refresh outlasts the grace period, staging heals by a takeover.

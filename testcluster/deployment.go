@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/instance"
+	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/join/operator"
 	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
@@ -79,7 +80,10 @@ type Deployment struct {
 	ending   sync.WaitGroup
 	serve    func(context.Context, *Instance) error // nil without Serve
 
-	hidesPrimary bool // see deploymentHooks
+	// See deploymentHooks.
+	hidesPrimary bool
+	clusterName  string
+	sign         mandate.Signer
 
 	mu          sync.Mutex
 	listed      map[string]listing // by address
@@ -205,14 +209,18 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	d.listed[addr] = listing{from: time.Now().Add(d.cfg.ListAfter)}
 	d.mu.Unlock()
 	cfg := instance.Config{
-		Node: raftlock.Config{Name: name, ClientAddress: addr, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: d.journal.logger()},
+		Node: raftlock.Config{Name: name, ClusterName: d.clusterName, ClientAddress: addr, Limits: d.cfg.Limits, Snapshots: d.cfg.Snapshots, Logger: d.journal.logger()},
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
 		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
 	}
 	if d.cfg.Arbiter {
 		disk.ephemeral, cfg.Ephemeral, cfg.HasDefaultDirectory = true, true, true
+		cfg.Sign = d.sign
 		if d.cfg.WithoutJoin {
-			cfg.Resolve, cfg.UseSecret = nil, func(*secret.Keyring) {} // this network has no TLS
+			cfg.Resolve = nil
+		}
+		if d.cfg.WithoutJoin && d.sign == nil {
+			cfg.UseSecret = func(*secret.Keyring) {} // this network has no TLS
 		}
 		cfg.Arbiter, cfg.ArbiterGrace, cfg.Audit = arbiterLink{d.arbiter, i}, d.cfg.ArbiterGrace, slog.New(takeoverLog{cfg.Node.Logger.Handler(), d.recorder})
 		cfg.WallClock = func() time.Time { return time.Now().Add(time.Duration(i.skew.Load())) }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 )
 
@@ -14,6 +15,18 @@ type deploymentHookCarrier = clusterhooks.DeploymentCarrier
 type deploymentHooks struct{ *Deployment }
 
 func (d deploymentHooks) HidePrimary() { d.hidesPrimary = true }
+
+func (d deploymentHooks) UseSettings(clusterName, text string) {
+	d.clusterName, d.sign = clusterName, nil
+	if text == "" {
+		return
+	}
+	keys, err := secret.Parse(text)
+	if err != nil {
+		d.tb.Fatalf("testcluster: %v", err)
+	}
+	d.sign = keys.MACs
+}
 
 func (d deploymentHooks) SplitPrimary() { d.arbiter.change(func() { d.arbiter.isSplit = true }) }
 

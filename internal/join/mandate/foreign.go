@@ -12,10 +12,11 @@ import (
 const maxGrace = 24 * time.Hour
 
 // Foreign is the error for a record of another cluster. While that cluster renews it, two services share
-// one record by mistake. If nobody does, it has come with a copy of a database, or its cluster is gone.
-// Then it counts as deleted, except that its tokens and leases are respected.
+// one record by mistake. If nobody does, it has come with a copy of a database, or its cluster is gone, or the
+// service has changed its cluster name or its secret. Then it counts as deleted, except that its tokens and
+// leases are respected, and that a takeover keeps its finished work.
 type Foreign struct {
-	// Record may lack a valid MAC. So it can only make this cluster wait, and lift its tokens.
+	// Record may lack a valid MAC. So it can only make this cluster wait, lift its tokens, and add finished work.
 	Record *Record
 	Cause  string
 	// IsJoinable: only the cluster's ID differs, so a newcomer with this instance's settings would take it for its own.
@@ -55,12 +56,17 @@ func (f *Foreign) Replacement(own Record) Record {
 }
 
 // AsAbandoned is a record of the candidate's cluster, for MayTakeOver and Successor. The foreign one may be
-// of the same service with an earlier secret. So the candidate waits for its mandates and leases, too.
+// of the same service with another name or secret. So the candidate waits for its mandates and leases, too.
+// It also keeps its finished work, unless it remembers another record, or a later state of this one.
 func (f *Foreign) AsAbandoned(known *Record, fresh Record) *Record {
 	r := fresh
 	r.Off = f.Record.Off
 	if known != nil {
 		r = newest(nil, known)
+	}
+	if known == nil || known.ID == f.Record.ID && f.Record.IsAfter(known) {
+		r.ID, r.Work = f.Record.ID, f.Record.Work // the rows belong to that ID
+		r.Work.OtherMACs = true
 	}
 	r.Writer, r.Tokens = f.Record.Writer, max(r.Tokens, f.Record.Tokens)
 	r.Longest = r.Longest.covering(r.Current).covering(f.Record.Longest)

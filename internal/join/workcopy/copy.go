@@ -41,7 +41,7 @@ type Copy struct {
 	LeftOut int    `json:"left_out,omitempty"`
 	// Apart takes the place of the term, the index and the records while those are in Rows.
 	Apart *Apart `json:"apart,omitempty"`
-	// OtherMACs: a takeover has changed the secret, and the leader has not yet written all rows with the new one.
+	// OtherMACs: a takeover may have changed the secret, and the leader has not yet written all rows with the new one.
 	OtherMACs bool `json:"other_macs,omitempty"`
 }
 

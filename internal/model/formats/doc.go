@@ -169,8 +169,8 @@
 //     mandate without a leader.
 //   - work.apart, in the record: The work is in rows. It has the leader's `term` and the cluster's time
 //     (`now_ns`). A takeover shortens a row's TTLs by the time since its `at_ns`.
-//   - work.other_macs, in the record: A takeover has changed the secret, so the rows count without their MACs
-//     until the leader has written them again.
+//   - work.other_macs, in the record: A takeover may have changed the secret, so the rows count without their
+//     MACs until the leader has written them again.
 //   - `floor`, in the record: The leader lifts its tokens above this, after it has replaced another record.
 //   - began.reserved, in the record: How many locks have had to wait longer than the pause.
 //   - `pair` with `b` as 0, in the record: The first voter may go on alone while the second catches up.

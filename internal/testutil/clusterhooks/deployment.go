@@ -10,6 +10,8 @@ import (
 type DeploymentHooks interface {
 	// HidePrimary gives the instances that start from now on a store that does not tell its primary.
 	HidePrimary()
+	// UseSettings gives the instances that start from now on a cluster name, and a secret of the user's own. Both may be "".
+	UseSettings(clusterName, secret string)
 	// SplitPrimary makes the arbiter tell each instance another ID.
 	SplitPrimary()
 	// DelayArbiterFor is Arbiter.Delay for one running instance.

@@ -2,7 +2,6 @@ package arbiter
 
 import (
 	"context"
-	"time"
 )
 
 // A PrimaryStore is a [Store] that also says which server has answered a read. The stores of this
@@ -30,7 +29,4 @@ type Primary struct {
 	// restart that loses nothing. All instances get the same ID from one server. It has at most 64 bytes
 	// of ASCII, and is "" if the store cannot tell.
 	ID string
-
-	// Time and Started are ignored, because no wait depends on a wall clock.
-	Time, Started time.Time
 }

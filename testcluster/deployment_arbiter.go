@@ -25,9 +25,8 @@ type Arbiter struct {
 	work     []workRow
 	writes   int
 	requests int
-	primary  int           // counts the restores
-	skew     time.Duration // of its clock
-	isSplit  bool          // each instance sees another primary
+	primary  int  // counts the restores
+	isSplit  bool // each instance sees another primary
 	dice     *rand.Rand
 	faults   arbiterFaults
 }
@@ -178,7 +177,7 @@ func (l arbiterLink) LoadFromPrimary(ctx context.Context) (record []byte, versio
 	}
 	l.change(func() {
 		record, version = slices.Clone(l.record), l.version
-		from = arbiter.Primary{ID: strconv.Itoa(l.primary), Time: time.Now().Add(l.skew)}
+		from = arbiter.Primary{ID: strconv.Itoa(l.primary)}
 		if l.isSplit {
 			from.ID += fmt.Sprintf("/%p", l.from)
 		}

@@ -36,10 +36,6 @@ func (d deploymentHooks) DelayArbiterFor(name string, delay time.Duration) {
 
 func (d deploymentHooks) SnapshotArbiter() func() { return d.arbiter.backup(0) }
 
-func (d deploymentHooks) SkewArbiter(by time.Duration) {
-	d.arbiter.change(func() { d.arbiter.skew = by })
-}
-
 func (d deploymentHooks) SkewInstance(name string, by time.Duration) {
 	d.named(name).skew.Store(int64(by))
 }

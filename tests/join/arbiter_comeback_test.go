@@ -147,7 +147,6 @@ func TestWrongClocksAndRestoredRowsShortenNoWait(t *testing.T) {
 		s.Arbiter().Cut(old)
 		restore()
 		next := startHidden(s.Deployment, 1)[0]
-		hooks.SkewArbiter(time.Hour)
 		hooks.SkewInstance(next.Name(), time.Hour)
 		if s.awaitLock(next.Client(), "invoice", healTime); held.Err() == nil {
 			t.Error("two holders")

@@ -18,9 +18,7 @@ type DeploymentHooks interface {
 	DelayArbiterFor(name string, delay time.Duration)
 	// SnapshotArbiter is Arbiter.Backup for a server that keeps its identity. So only the rows are put back.
 	SnapshotArbiter() (restore func())
-	// SkewArbiter sets by how much the arbiter's clock is ahead.
-	SkewArbiter(by time.Duration)
-	// SkewInstance does that for the wall clock by which a running instance writes the record.
+	// SkewInstance sets by how much the wall clock is ahead by which a running instance writes the record.
 	SkewInstance(name string, by time.Duration)
 	// DiskOf returns the disk of a running instance. Read or change it only after the instance has ended.
 	DiskOf(name string) *Disk

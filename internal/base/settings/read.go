@@ -12,15 +12,7 @@ import (
 // Read returns the value of the setting's variable, or "" if it is not set.
 // Docker's --env-file keeps quotes and carriage returns, and only a shell expands ~.
 func (s Setting) Read() (string, error) {
-	text := os.Getenv(s.Variable())
-	if s.Path && exists(text) {
-		return text, nil
-	}
-	return s.clean(text)
-}
-
-func (s Setting) clean(text string) (string, error) {
-	text = parse.Unquote(text)
+	text := parse.Unquote(os.Getenv(s.Variable()))
 	switch {
 	case !s.Path:
 		return text, nil
@@ -33,7 +25,7 @@ func (s Setting) clean(text string) (string, error) {
 // ExpandHome replaces the ~ at the start of a path.
 func ExpandHome(path string) (string, error) {
 	rest, found := strings.CutPrefix(path, "~")
-	if !found || exists(path) {
+	if !found {
 		return path, nil
 	}
 	if rest != "" && !os.IsPathSeparator(rest[0]) {
@@ -44,11 +36,4 @@ func ExpandHome(path string) (string, error) {
 		return "", fmt.Errorf("~ cannot be expanded, so give the whole path: %w", err)
 	}
 	return home + rest, nil
-}
-
-// exists finds a path that earlier releases have made from an unclean value. A member must not
-// leave its data there, and start empty.
-func exists(path string) bool {
-	_, err := os.Lstat(path)
-	return err == nil
 }

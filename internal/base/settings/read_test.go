@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"os"
 	"strings"
 	"testing"
 )
@@ -31,22 +30,5 @@ func TestReadCleansValues(t *testing.T) {
 	t.Setenv("USERPROFILE", "")
 	if path, err := ExpandHome("~/locks"); err == nil {
 		t.Errorf("without a home, the path is %q", path)
-	}
-}
-
-func TestDirectoryOfAnEarlierReleaseStaysInUse(t *testing.T) {
-	t.Chdir(t.TempDir())
-	s, _ := Named("data-dir")
-	for _, dir := range []string{"'locks'", "~/locks"} {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		t.Setenv(s.Variable(), dir)
-		if got, err := s.Read(); got != dir || err != nil {
-			t.Errorf("%s gives %q, %v", dir, got, err)
-		}
-		if said := strings.Join(Warnings(), "\n"); !strings.Contains(said, "RAFTLOCK_DATA_DIR is taken literally") {
-			t.Errorf("%s: the warnings are %q", dir, said)
-		}
 	}
 }

@@ -31,8 +31,6 @@ func Warnings() (warnings []string) {
 				"If the value is intended, or a member already has data under it, put it in quotes")
 		case slices.Contains([]string{"arbiter-grace", "voter-grace", "leave-timeout"}, meant.Name) && isZero(value):
 			warnings = append(warnings, name+" is 0, which means its default: it turns nothing off")
-		case meant.Path && (value != parse.Unquote(value) || value[0] == '~') && exists(value):
-			warnings = append(warnings, name+" is taken literally, with its quotes, spaces or ~, because such a path exists: move it to where it belongs")
 		}
 	}
 	return warnings

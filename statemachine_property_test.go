@@ -125,7 +125,11 @@ func (m *logMaker) add(e command.Entry) {
 			e.Commands[i].Asker = m.askers[(len(m.log)*5+i)%len(m.askers)]
 		}
 	}
-	if e.Format = m.format.For(&e); e.Format < 2 {
+	e.Format = m.format
+	if slices.ContainsFunc(e.Commands, func(c command.Command) bool { return c.Share.IsSet() }) {
+		e.Format = max(e.Format, command.Shares)
+	}
+	if e.Format < 2 {
 		e.Bounds.Bytes = 0
 	}
 	m.log = append(m.log, e)
@@ -164,7 +168,7 @@ func (m *logMaker) crowd() {
 }
 
 func (m *logMaker) entry() command.Entry {
-	if m.oneIn(50) { // members are upgraded, or one goes back
+	if m.oneIn(50) && m.format <= 2 { // members are upgraded, or one goes back
 		m.format = 3 - m.format
 	}
 	e := command.Entry{Stamp: m.stamp(), Wall: m.rng.Int64N(1_000_000)}

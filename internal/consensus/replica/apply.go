@@ -88,7 +88,7 @@ func (r *Replica) proposeBatch() {
 	b, late := r.proposals.fill(r.moment, &r.clock, r.cfg.Limits)
 	r.abandon(late...)
 	r.leader.label(b)
-	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes.For(&b.entry), r.now.UnixMicro()
+	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes, r.now.UnixMicro()
 	if b.entry.First {
 		b.entry.Floor = r.tokenFloor(floorByClock(b.entry.Wall, r.lastWall, r.table.LastToken()))
 	}
@@ -294,7 +294,7 @@ func (r *Replica) endWaits(events []fsm.Event) {
 func (r *Replica) Unheard(res *command.Result) {
 	isGrant := res.Code == pb.ErrorCode_OK && !res.Queued
 	toldOnlyThisCall := res.Claim != 0
-	if !isGrant || !toldOnlyThisCall || !r.formats.writes.Has(command.KnowsWhoIsTold) {
+	if !isGrant || !toldOnlyThisCall {
 		return
 	}
 	l := &res.Lock

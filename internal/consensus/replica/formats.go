@@ -15,7 +15,7 @@ import (
 //
 // Each member says in its hello up to which format it reads. A leader writes the newest
 // format that all members read. A member that this one has not met since its start counts
-// as reading what the log has already, and shares.
+// as reading what the log has already.
 //
 // If a member goes back to an older build, the leader writes the older format again. That
 // member ends with ErrUnknownFormat if it meets an entry of the newer one.
@@ -25,8 +25,11 @@ type formats struct {
 	writes    command.Format            // what all present members read
 }
 
+// oldestWritten is the first format that has all that decides a grant. No build that can join a cluster reads less.
+const oldestWritten = command.Shares
+
 func newFormats(own command.Format) formats {
-	return formats{own: own, announced: map[uint64]command.Format{}, writes: command.OldestFormat}
+	return formats{own: own, announced: map[uint64]command.Format{}, writes: oldestWritten}
 }
 
 // knowsOlderBuild reports whether a member has said that it reads less than this one.
@@ -52,9 +55,9 @@ func (r *Replica) reader(member uint64) command.Format {
 	}
 	reads, met := r.formats.announced[member]
 	if !met {
-		reads = max(r.newestApplied, command.Shares)
+		reads = r.newestApplied
 	}
-	return max(reads, command.OldestFormat)
+	return max(reads, oldestWritten)
 }
 
 // agreeOnFormat finds out what may be written. It comes with every meeting and every

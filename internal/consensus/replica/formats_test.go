@@ -32,7 +32,7 @@ func (n *testNode) lastFormat(t *testing.T) command.Format {
 // Members are upgraded one after the other to a build that writes a newer
 // format: nobody writes it before all read it, and no upgrade costs a lock.
 func TestRollingUpgrade(t *testing.T) {
-	for old := command.OldestFormat; old <= command.NewestFormat; old++ {
+	for old := oldestWritten; old <= command.NewestFormat; old++ {
 		t.Run(fmt.Sprintf("from format %d", old), func(t *testing.T) { upgrade(t, old) })
 	}
 }
@@ -42,7 +42,6 @@ func upgrade(t *testing.T, old command.Format) {
 	kept := l.acquire(l.leader(), "kept", "me", time.Hour).Result.Lock.Version
 	write := func(want command.Format) {
 		t.Helper()
-		want = want.For(&command.Entry{})
 		n := l.leader()
 		l.acquire(n, "probe", "me", time.Hour)
 		l.pass(testTick)
@@ -80,7 +79,7 @@ func upgrade(t *testing.T, old command.Format) {
 	leader := l.leader()
 	leader.r.peerReads(l.nodes[leader.id%3].id, old)
 	l.acquire(leader, "probe", "me", time.Hour)
-	if got := leader.lastFormat(t); got != old.For(&command.Entry{}) {
+	if got := leader.lastFormat(t); got != old {
 		t.Errorf("after a member went back, format %d is written", got)
 	}
 }

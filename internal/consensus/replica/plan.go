@@ -20,8 +20,6 @@ type planner struct {
 	isNew bool
 	// isEarly: a member that is behind may still finish a write that began before the request.
 	isEarly bool
-	// demotes: all members know Demote.
-	demotes bool
 }
 
 // step is what must be done next for a request.
@@ -128,7 +126,7 @@ func (p *planner) remove(c membership.Change, m *membership.Member) step {
 		return step{action: doWait} // until they write, others are behind, or the leader steps down
 	}
 	c.Node = m.Node
-	if m.Voter && p.demotes {
+	if m.Voter {
 		c.Kind = membership.Demote
 	}
 	return step{action: doPropose, change: c}

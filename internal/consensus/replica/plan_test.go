@@ -50,7 +50,7 @@ func TestPlanOfARemoval(t *testing.T) {
 		"the leader, without a majority": {"n1", false, doRefuse},
 		"one that is gone":               {"n4", false, doNothing},
 	} {
-		p := planner{roster: members, self: 1, links: &onlyN2, isNew: c.isNew, demotes: true}
+		p := planner{roster: members, self: 1, links: &onlyN2, isNew: c.isNew}
 		got := p.next(&membership.Request{Change: membership.Change{Kind: membership.Remove, Name: c.name, Since: 1}})
 		if got.action != c.want || got.action == doPropose && got.change.Kind != membership.Demote {
 			t.Errorf("%s: %+v, want action %d", what, got, c.want)

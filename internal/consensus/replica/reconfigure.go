@@ -72,7 +72,7 @@ func (r *Replica) mayChange() bool {
 func (r *Replica) process(c *Call) bool {
 	plan := planner{
 		roster: r.roster, self: r.cfg.Self, links: &r.links, tick: r.ticks, behind: r.behind(), untested: r.untested(c),
-		isNew: r.ticks-r.leader.since <= r.cfg.ElectionTicks, demotes: r.formats.writes.Has(membership.DemoteFormat),
+		isNew:   r.ticks-r.leader.since <= r.cfg.ElectionTicks,
 		isEarly: r.now.Sub(c.since) <= min(2*time.Duration(r.cfg.ElectionTicks)*r.cfg.Tick, r.requestTimeout/2), // refuse in time
 	}
 	switch next := plan.next(c.Change); {

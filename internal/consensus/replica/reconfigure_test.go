@@ -60,21 +60,19 @@ func TestPlaceIsNotGivenToOneThatWasReplaced(t *testing.T) {
 	}
 }
 
-// One member of four is down, and its build knows no Demote. The leader proposes to remove
-// another one, which then wins an election and commits its own removal. The two that stay
+// One member of four is down. The leader proposes to remove a voter without demoting it, as in
+// an old log. That voter then wins an election and commits its own removal. The two that stay
 // must hear of that, or they wait for its vote for ever.
 func TestLeaderThatCommitsItsOwnRemovalTellsTheOthers(t *testing.T) {
 	l := newHarness(t, 4)
 	first, gone, down := l.nodes[0], l.nodes[1], l.nodes[3]
-	down.build = membership.DemoteFormat - 1
-	l.boot(down)
 	down.stopped, down.cut = true, true
 	l.elect(first)
 	l.pass(2 * testElection)
-	l.ask(first, membership.Change{Kind: membership.Remove, Name: "n2", Since: first.r.roster.Find("n2").Since})
-	for i := 0; i < 100 && first.r.changes.flight == nil; i++ { // until the removal is proposed
-		l.turn(l.nodes[i%3], 0)
+	if !first.r.proposeChange(&membership.Change{Kind: membership.Remove, Name: "n2", Since: first.r.roster.Find("n2").Since, Node: gone.id}, nil) {
+		t.Fatal("the removal is not proposed")
 	}
+	l.turn(first, 0)
 	first.deaf = true
 	l.settle()
 	first.deaf, gone.mayEnd = false, true

@@ -4,9 +4,8 @@ import (
 	"github.com/raftlock/raftlock/internal/model/codec"
 )
 
-// Format is a version of the bytes of entries, commands and results. A build
-// reads every format from OldestFormat to its own newest, and can write them all:
-// what a format brings is written only from that format on.
+// Format is a version of the bytes of entries, commands and results. A build reads every format
+// from OldestFormat to its own newest. An encoding leaves out the fields of later formats.
 type Format uint8
 
 const (
@@ -30,24 +29,3 @@ const (
 
 // Has reports whether a rule holds for entries of a format.
 func (v Format) Has(rule Format) bool { return v >= rule }
-
-// For returns the format of an entry among members that all read v. An entry gets a format
-// above 2 only for what it uses of it. So a cluster that never did can go back to a build of
-// format 2. It cannot go back to format 1: format 2 is written as soon as all members read it.
-// An entry with a share always gets format 3 or more: the leader has checked that it may.
-func (v Format) For(e *Entry) Format {
-	wanted := Shares - 1
-	for i := range e.Commands {
-		c := &e.Commands[i]
-		if c.Share.IsSet() {
-			v, wanted = max(v, Shares), max(wanted, Shares)
-		}
-		if c.Quota != (Quota{}) {
-			wanted = max(wanted, Quotas)
-		}
-		if c.Asker != 0 && v.Has(Askers) {
-			wanted = Askers
-		}
-	}
-	return min(v, wanted)
-}

@@ -15,25 +15,6 @@ func TestNormalShares(t *testing.T) {
 	}
 }
 
-func TestNewerFormatsAreUsedOnlyWhenNeeded(t *testing.T) {
-	asker := Command{Asker: 1}
-	plain, share, quota := Command{Kind: Acquire}, Command{Share: Share{1, 2}}, Command{Quota: Quota{Locks: 1}}
-	for _, c := range []struct {
-		all, want Format
-		commands  []Command
-	}{
-		{1, 1, []Command{plain}}, {2, 2, []Command{plain}}, {3, 2, []Command{plain}}, {3, 2, nil},
-		{2, 2, []Command{quota}}, {3, 3, []Command{quota, plain}},
-		{1, 3, []Command{quota, share}}, {3, 3, []Command{plain, share}},
-		{4, 2, []Command{plain}}, {4, 3, []Command{share, quota}}, {4, 4, []Command{asker, share, quota}},
-		{3, 2, []Command{asker}}, {1, 3, []Command{share, asker}},
-	} {
-		if got := c.all.For(&Entry{Commands: c.commands}); got != c.want {
-			t.Errorf("all read format %d: %+v gets format %d, want %d", c.all, c.commands, got, c.want)
-		}
-	}
-}
-
 // A format has no fields of a later one, because its decoder refuses them.
 func TestSharesAreLeftOutOfAnOlderFormat(t *testing.T) {
 	const old = Shares - 1

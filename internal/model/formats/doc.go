@@ -29,10 +29,7 @@
 //  4. Askers (internal/model/locktable/doc.go), which keep one client from withdrawing the grant of another.
 //  5. Grants in doubt (internal/model/locktable/doc.go). Only snapshots differ from format 4.
 //
-// The leader writes the newest format that all members can read (TestRollingUpgrade), but uses formats 3 and 4
-// only for entries that need them. Format 3 is first written for a share, an acquire under a policy, or a
-// recovery pause. Format 4 is first written when a program or a client wrapper sets its own RequestID. Format 5
-// is first written by a recovery, a restore or a takeover that keeps grants from a log which may be incomplete.
+// The leader writes the newest format that all members can read (TestRollingUpgrade), and none below 3.
 // A member that encounters a format it does not know stops with ErrUnknownFormat, so writing a new format
 // restricts [rollback].
 //

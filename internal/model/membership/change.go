@@ -25,9 +25,6 @@ const (
 	Demote  ChangeKind = 6 // makes a voter a learner, before it goes
 )
 
-// DemoteFormat is the format of the build that knows Demote.
-const DemoteFormat command.Format = 2
-
 // Describe is a change in the words of the log.
 func (c *Change) Describe() string {
 	switch c.Kind {

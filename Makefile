@@ -96,8 +96,8 @@ stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its my
 	$(GO) -C $(STORES) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
 
 .PHONY: arbiter-rollout
-arbiter-rollout: ## upgrade a running service from the last release (Linux, PostgreSQL)
-	scripts/arbiter-rollout.sh d3bee9d7
+arbiter-rollout: ## roll a running service from the last release to this build, and back (Linux, PostgreSQL)
+	scripts/arbiter-rollout.sh 73c13c20
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)

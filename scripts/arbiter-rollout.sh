@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: arbiter-rollout.sh COMMIT [FLAG...]
-# Tries a rollout over COMMIT, which has another protocol, and then follows the upgrade step.
+# Rolls a running service from COMMIT to this version, and back. COMMIT must have the same protocol.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 : "${GO:=go}"

@@ -12,39 +12,91 @@ func TestArbiterUpgrade(t *testing.T) {
 	if *releasedService == "" {
 		t.Skip("needs an older build: make arbiter-rollout")
 	}
+	generated := func(n int) func(*fleet) {
+		return func(f *fleet) { f.withoutJoin, f.secrets = true, ""; upgradeAndRollBack(f, n) }
+	}
 	runRows(t, newFleetConfig(t), []healingRow{
-		{name: "with Join", run: func(f *fleet) { upgrade(f) }},
-		{name: "without Join", run: func(f *fleet) { f.withoutJoin = true; upgrade(f) }},
-		{name: "with a generated secret", run: func(f *fleet) { f.withoutJoin, f.secrets = true, ""; upgrade(f) }},
+		{name: "three with Join", run: func(f *fleet) { upgradeAndRollBack(f, 3) }},
+		{name: "three with their own secret", run: func(f *fleet) { f.withoutJoin = true; upgradeAndRollBack(f, 3) }},
+		{name: "three with a generated secret", run: generated(3)},
+		{name: "two with a generated secret", run: generated(2)},
+		{name: "one with a generated secret", run: generated(1)},
 	})
 }
 
-// upgrade begins a rollout, which the new instance refuses, and then stops the old ones.
-func upgrade(f *fleet) {
-	current := f.program
+// upgradeAndRollBack changes the build and changes it back: first with rollouts, which pass on the log, and then
+// with stops of all instances, after which only the arbiter's rows have the finished work.
+func upgradeAndRollBack(f *fleet, n int) {
+	builds := []string{f.program, *releasedService}
 	f.program = *releasedService
-	old := f.start(3)
-	f.ask("probe", "probed", old...)
-	f.awaitTolerance()
-	f.work(old...)
-	f.awaitWork(old...)
-	old[0].tell("once")
-	f.awaitEvent(time.Time{}, "", "ran", "once")
+	f.firstStart(n)
+	f.work(f.remote)
+	f.awaitWork(f.remote)
+	work := &finishedWork{fleet: f}
+	work.joinIn(f.running...)
+	f.awaitEvent(time.Time{}, "", "ran", "idle")
+	f.ask("pause idle", "paused", f.remote)
+	paused := time.Now()
 
-	f.program = current
-	next := f.start(1)[0]
-	next.tell("probe")
-	f.awaitLog(next, "stop all")
-	f.keep(old...)
-	if role := f.status(next).subject; role != "unready" || len(f.events.find(time.Time{}, next.name, "granted", "")) > 0 {
-		f.t.Errorf("beside the old instances, the new one is %s, or has got a lock", role)
+	for _, f.program = range builds {
+		for _, old := range f.instances() {
+			next := f.start(1)[0]
+			f.await(next.name+" is ready", func() bool { return f.status(next).subject != "unready" })
+			work.joinIn(next)
+			f.stop(old)
+		}
+		f.settle()
+	}
+	f.keep(append(f.instances(), f.remote)...)
+	if lost := f.events.all("lost", ""); len(lost) > 0 {
+		f.t.Errorf("the rollouts have lost locks: %v", lost)
 	}
 
-	f.stop(old...)
-	f.serves(next, "the old instances have stopped", time.Now(), f.healTime())
-	next.tell("once")
-	f.awaitEvent(time.Time{}, next.name, "returned", "once")
-	if runs := f.events.all("ran", "once"); len(runs) != 1 {
-		f.t.Errorf("finished work has run again: %v", runs)
+	f.ask("rest", "rests", f.remote)
+	for _, f.program = range builds {
+		f.stop(f.running...)
+		stopped := time.Now()
+		f.serves(f.start(n)[0], "all have stopped", stopped, f.healTime())
+		work.joinIn(f.running...)
+	}
+	work.checkNothingIsRepeated()
+	if runs := f.events.find(paused.Add(time.Second), "", "ran", "idle"); len(runs) > 0 {
+		f.t.Errorf("the paused job has run: %v", runs)
+	}
+}
+
+// finishedWork has one piece for each instance that has ever started.
+type finishedWork struct {
+	*fleet
+	pieces []string
+}
+
+// joinIn makes pods hold locks, run the jobs, finish a piece of their own, and ask for all earlier pieces again.
+func (w *finishedWork) joinIn(pods ...*pod) {
+	w.t.Helper()
+	for _, p := range pods {
+		w.work(p)
+		p.tell("job report", "job idle", "fenced-job bills")
+		w.pieces = append(w.pieces, "piece/"+p.name)
+		for _, piece := range w.pieces {
+			p.tell("once " + piece)
+		}
+		for _, piece := range w.pieces {
+			w.awaitEvent(time.Time{}, p.name, "returned", piece)
+		}
+	}
+	w.awaitWork(pods...)
+	now := time.Now()
+	w.awaitEvent(now, "", "ran", "report")
+	w.awaitEvent(now, "", "ran", "bills")
+}
+
+func (w *finishedWork) checkNothingIsRepeated() {
+	w.checkEachRunOnce("report")
+	w.checkEachRunOnce("bills")
+	for _, piece := range w.pieces {
+		if runs := w.events.all("ran", piece); len(runs) != 1 {
+			w.t.Errorf("%s has run as %v", piece, runs)
+		}
 	}
 }

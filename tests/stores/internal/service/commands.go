@@ -1,13 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"database/sql"
 	"fmt"
 	"os"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/schedule"
 )
 
@@ -50,7 +53,9 @@ func (s *service) do(ctx context.Context, command, argument string) error {
 	case "job":
 		return s.runJob(ctx, argument)
 	case "once":
-		return s.runOnce(ctx)
+		return s.runOnce(ctx, cmp.Or(argument, "once"))
+	case "fenced-job":
+		return s.runFencedJob(ctx, argument)
 	case "pause":
 		defer func() { s.note(time.Now(), "paused", argument, 0) }()
 		return schedule.Pause(ctx, s.locks, argument)
@@ -159,17 +164,43 @@ func (s *service) exhaustPool(ctx context.Context, forever bool) {
 
 // runJob runs a job for every second, also for those that it has missed.
 func (s *service) runJob(ctx context.Context, name string) error {
-	return schedule.Run(ctx, s.locks, name, "@every 1s", func(_ context.Context, due time.Time, _ int64) error {
+	return s.everySecond(ctx, name, func(_ context.Context, due time.Time, _ int64) error {
 		s.note(time.Now(), "ran", name, due.Unix())
 		return nil
-	}, schedule.WithCatchUp(schedule.All), schedule.WithDrain(time.Minute), schedule.WithLock(client.WithTTL(s.ttl)))
+	})
 }
 
-func (s *service) runOnce(ctx context.Context) error {
-	_, err := client.Once(ctx, s.locks, "once", 24*time.Hour, func(context.Context, int64) error {
-		s.note(time.Now(), "ran", "once", 0)
+// runFencedJob is runJob, but notes only the runs that commit through package fence.
+func (s *service) runFencedJob(ctx context.Context, name string) error {
+	db, err := sql.Open("pgx", os.Getenv("DATABASE"))
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	fenced := fence.NewDB(db, fence.PostgreSQL, fence.WithTable("fences_"+os.Getenv("ARBITER"))) // deployments share the database
+	if err := fenced.CreateTable(ctx); err != nil {
+		return err
+	}
+	return s.everySecond(ctx, name, func(ctx context.Context, due time.Time, token int64) error {
+		ran, err := fenced.Once(ctx, name, token, due, func(*sql.Tx) error { return nil })
+		if ran {
+			s.note(time.Now(), "ran", name, due.Unix())
+		} else {
+			s.note(time.Now(), "failed", fmt.Sprint(name, " has not committed: ", err), due.Unix())
+		}
+		return err
+	})
+}
+
+func (s *service) everySecond(ctx context.Context, name string, fn schedule.Func) error {
+	return schedule.Run(ctx, s.locks, name, "@every 1s", fn, schedule.WithCatchUp(schedule.All), schedule.WithDrain(time.Minute), schedule.WithLock(client.WithTTL(s.ttl)))
+}
+
+func (s *service) runOnce(ctx context.Context, name string) error {
+	_, err := client.Once(ctx, s.locks, name, 24*time.Hour, func(context.Context, int64) error {
+		s.note(time.Now(), "ran", name, 0)
 		return nil
 	}, client.WithTTL(s.ttl))
-	s.note(time.Now(), "returned", "once", 0)
+	s.note(time.Now(), "returned", name, 0)
 	return err
 }

@@ -538,14 +538,25 @@ func checkNoMultixacts(t *testing.T, s *shop) {
 }
 
 func checkFixture(t *testing.T, s *shop) {
-	s.dropFences()
-	for _, file := range []string{strings.ToLower(s.dialect.String()), "rows"} {
-		script, err := os.ReadFile("../../fence/testdata/tables-version1/" + file + ".sql")
+	for _, release := range []string{"tables-version1", "73c13c20"} {
+		s.restoreFences(release)
+		fenced := s.with()
+		must(t, fenced.CreateTable(s.ctx))
+		wantErr(t, fenced.Tx(s.ctx, "report", realToken-1, s.never), fence.ErrStale)
+		repeated, err := fenced.Once(s.ctx, "report", realToken, monday, s.never)
 		must(t, err)
+		if ran, err := fenced.Once(s.ctx, "report", realToken+1, monday.Add(time.Hour), nothing); repeated || !ran {
+			t.Errorf("%s: the stored run is repeated: %t; the next one runs: %t, %v", release, repeated, ran, err)
+		}
+	}
+}
+
+// restoreFences replaces the tables with those of a release, in which "report" has realToken, and has run on Monday.
+func (s *shop) restoreFences(release string) {
+	s.dropFences()
+	for _, file := range []string{release + "/" + strings.ToLower(s.dialect.String()), "tables-version1/rows"} {
+		script, err := os.ReadFile("../../fence/testdata/" + file + ".sql")
+		must(s.t, err)
 		s.exec(strings.Split(strings.TrimSpace(string(script)), "\n")...)
 	}
-	must(t, s.CreateTable(s.ctx))
-	wantErr(t, s.Tx(s.ctx, "report", realToken-1, s.never), fence.ErrStale)
-	s.wantOnce("report", realToken, monday, false)
-	s.wantOnce("report", realToken+1, monday.Add(time.Hour), true)
 }

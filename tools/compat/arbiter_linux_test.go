@@ -8,26 +8,33 @@ import (
 )
 
 // arbitrated has one commit for each format of the arbiter's rows, the default directory and its mirror.
-var arbitrated = []string{"d3bee9d7"}
+var arbitrated = []struct {
+	commit string
+	works  string // how many pieces it has finished
+	rest   string // what else it has stored
+}{
+	{"d3bee9d7", "20", `jobs: [], fence: no tables`},
+	{"73c13c20", "200", `jobs: ["*/2 * * * * * (UTC)" has succeeded], fence: old token is stale, old run is skipped, new run commits`},
+}
 
 // The rows must open whole. The directory and the mirror may be discarded, because a takeover replaces them.
 func TestArbiterData(t *testing.T) {
 	program, command := buildArbitrated(t, checkout), build(t, checkout, "raftlock", "./cmd/raftlock")
-	for _, commit := range arbitrated {
-		fixture := filepath.Join("testdata", commit, "arbiter.zip")
+	for _, a := range arbitrated {
+		fixture := filepath.Join("testdata", a.commit, "arbiter.zip")
 		if *record && !exists(fixture) {
 			dir := t.TempDir()
-			run(t, dir, buildArbitrated(t, source(t, commit)), "write")
+			run(t, dir, buildArbitrated(t, source(t, a.commit)), "write", a.works)
 			for _, spare := range glob(t, dir, "directory/data/wal/*.tmp") {
 				check(t, os.Remove(spare))
 			}
 			pack(t, fixture, dir)
 		}
 		for _, left := range []string{"rows", "own", "files"} {
-			t.Run(commit+"/"+left, func(t *testing.T) {
+			t.Run(a.commit+"/"+left, func(t *testing.T) {
 				t.Parallel()
-				want := fmt.Sprint("repeated work: 0, higher token: true, same cluster: true, secret is stored: false, old secret works: ", left == "own")
-				if got := run(t, unpack(t, fixture), program, left, command); got != want {
+				want := fmt.Sprint("repeated work: 0, higher token: true, same cluster: true, secret is stored: false, old secret works: ", left == "own", ", ", a.rest)
+				if got := run(t, unpack(t, fixture), program, left, a.works, command); got != want {
 					t.Errorf("got %s, want %s", got, want)
 				}
 			})

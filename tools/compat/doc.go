@@ -10,7 +10,7 @@
 //	COMMIT/recovery.zip   the same with a job's controls and history, in the middle of a live recovery
 //	COMMIT/groups.zip     four directories of Join with a group's leader, instances and items, and two mutexes
 //	COMMIT/sticky.zip     the same with a sticky group: one instance is at its capacity, and one is unhealthy
-//	COMMIT/arbiter.zip    SQLite with the record, the stored secret and the work row; a default directory and its mirror (Linux)
+//	COMMIT/arbiter.zip    SQLite with the record, the rows of finished work and fence's tables; a default directory and its mirror (Linux)
 //	formatN.zip           three data directories of log format N
 //
 // testdata/dataset and testdata/arbitrated write the data. testdata/recorders writes samples of smaller formats, such as

@@ -11,7 +11,6 @@ import (
 var examples = []string{
 	"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", ":!internal/*_test.go",
 	":!examples/nightly/*_test.go", // it needs the release's own server packages, so this example is only compiled
-	":!examples/remote/*_test.go",  // it reads the stored secret, for which the changelog has an upgrade step
 	":!examples/service",           // it needs SQL drivers, which this module lacks
 }
 
@@ -24,8 +23,7 @@ func TestExamples(t *testing.T) {
 	}
 	dir := filepath.Join(scratch, "user")
 	check(t, os.Rename(unpack(t, fixture), dir))
-	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/",
-		", testcluster.Strict()", "") // the changelog's upgrade step
+	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/")
 	check(t, filepath.WalkDir(dir, func(file string, _ os.DirEntry, err error) error {
 		if filepath.Ext(file) == ".go" {
 			write(t, file, paths.Replace(read(t, file)))

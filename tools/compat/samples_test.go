@@ -11,7 +11,8 @@ import (
 // Each has a file of its name in testdata/recorders, and tests named TestReleased….
 var sampled = []string{
 	"./internal/base/secret", "./internal/jobrecord", "./internal/serve/httpapi",
-	"./internal/join/bootstrap", "./internal/join/instance",
+	"./internal/join/bootstrap", "./internal/join/instance", "./internal/join/mandate", "./internal/join/workcopy",
+	"./fence", "./schedule",
 }
 
 func TestSamples(t *testing.T) {

@@ -131,8 +131,8 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 	if n.cfg.Transport == nil {
 		return changeError(op, failure.RefusedChange(failure.ChangeRefused, pb.ErrorCode_UNAVAILABLE, "this member was opened without a Transport, so it cannot reach other members"), nil)
 	}
-	if limited, ok := n.cfg.Transport.(interface{ BadAddress(string) string }); ok {
-		if why := limited.BadAddress(peerAddress); why != "" {
+	if check := n.cfg.Hooks.BadAddress; check != nil {
+		if why := check(peerAddress); why != "" {
 			return changeFault(op, "peer_address", peerAddress, why)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/logname"
@@ -25,11 +24,18 @@ import (
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/serve/monitor"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
+	"github.com/raftlock/raftlock/internal/serve/nodehooks"
 	"github.com/raftlock/raftlock/internal/serve/watchlog"
 	"github.com/raftlock/raftlock/metrics"
 )
 
 // A Node is one member of a lock cluster. It is safe for concurrent use.
+//
+// A node has only its Config. With an arbiter or Join, package embed runs it inside an instance
+// (internal/join/instance), which lends it a disk and a peer port. Through Config.Hooks, the instance also gives
+// it the other members' addresses and the instance's health, and forbids it to form a cluster or add members.
+// In return, the instance gets the loop and the backends for lock calls. A node never sees the arbiter's record:
+// only the instance's keeper (internal/join/arbitration) changes that, and tells the loop how long it may lead.
 //
 // It runs the following goroutines, all of which Close stops:
 //
@@ -104,10 +110,10 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, nil, err
 	}
-	manager, managed := cfg.Transport.(peers.Manager)
+	hooks := &cfg.Hooks
 	boot := &startup.Config{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, InitialCluster: cfg.InitialCluster, ClientAddress: cfg.ClientAddress,
-		Storage: cfg.Storage, Clock: clock.Of(cfg.Storage).Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine, JoinOnly: managed,
+		Storage: cfg.Storage, Clock: hooks.Clock.Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine, JoinOnly: hooks.JoinOnly,
 	}
 	start, found, err := startup.Open(boot)
 	if err != nil {
@@ -118,35 +124,31 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	n.recorder = observe.New(n.life.Clock, n.life.Logger)
 	n.loop = loop.New(loop.Config{
 		Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Recorder: n.recorder,
-		Rest: loop.RestOf(cfg.Storage),
+		Rest: hooks.Rest,
 	})
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot, Stored: found.Committed(),
 		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
 		Diagnose:        func(request []byte) ([]byte, error) { return n.monitor.Receive(request) },
-		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit, Manager: manager,
+		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit, AddressOf: hooks.AddressOf,
 	}
 	if cfg.Transport != nil {
 		network.Dial = func(ctx context.Context, addr string) (peers.Stream, error) { return cfg.Transport.Dial(ctx, addr) }
 	}
 	n.peers = peers.New(network)
-	if managed {
-		manager.Attach(n.loop, start)
-	}
 	n.monitor = monitor.New(monitor.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Recorder: n.recorder, Leader: n.peers.Leader, Send: n.peers.SendDiagnostics,
 	})
 	n.watchers = watchlog.New(n.life, cfg.Limits.Pending, match)
-	var conditions func() client.Conditions
-	if instance, ok := cfg.Transport.(interface{ Conditions() client.Conditions }); ok && managed {
-		conditions = instance.Conditions
-	}
 	n.local = nodebackend.New(nodebackend.Config{
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
-		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Conditions: conditions,
+		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Conditions: hooks.Conditions,
 	})
+	if hooks.Opened != nil {
+		hooks.Opened(nodehooks.Parts{Loop: n.loop, Identity: start.Identity, NewBackend: n.local.NewBackend})
+	}
 	if misfit := found.CheckNames(boot); misfit != nil {
 		excuses := func(answer *startup.Hello) bool { return start.Excuses(found, answer) }
 		if behind, refused := n.peers.AnyAnswer(excuses); !behind {

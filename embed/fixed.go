@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
+	"github.com/raftlock/raftlock/internal/serve/nodehooks"
 )
 
 // node lets fixed embed a raftlock.Node, and have a method Node.
@@ -21,7 +22,8 @@ type node = raftlock.Node
 // fixed is the core of a member that InitialCluster names, or that is Standalone.
 type fixed struct {
 	*node
-	name string
+	name       string
+	newBackend func() *nodebackend.Backend
 }
 
 func prepareFixed(a *assembly) error { return cmp.Or(a.cfg.validate(), a.cfg.checkFormerInstance()) }
@@ -35,25 +37,29 @@ func openFixed(a *assembly) (core, error) {
 	if err := listenClient(a.cfg, a.bind); err != nil {
 		return nil, err
 	}
-	cfg, transport, err := a.nodeConfig(0)
+	cfg, _, err := a.nodeConfig(0)
 	if err != nil {
 		return nil, err
 	}
 	logStart(a.cfg, a.peerAddr)
-	if cfg.Storage = storage; a.cfg.peersNeedTLS() {
-		cfg.Transport = loopbackOnly{transport}
+	f := fixed{name: cfg.Name}
+	cfg.Storage, cfg.Hooks.BadAddress = storage, peerwire.BadAddress
+	if a.cfg.peersNeedTLS() {
+		cfg.Hooks.BadAddress = badAddressWithoutTLS
 	}
+	cfg.Hooks.Opened = func(p nodehooks.Parts) { f.newBackend = p.NewBackend }
 	n, err := raftlock.Open(cfg)
 	if err != nil {
 		return nil, err
 	}
 	a.members = membership{func() (*raftlock.Node, error) { return n, nil }}
-	return fixed{n, cfg.Name}, nil
+	f.node = n
+	return f, nil
 }
 
 func (f fixed) Name() string               { return f.name }
 func (f fixed) Node() *raftlock.Node       { return f.node }
-func (f fixed) Backend() backend.Backend   { return nodebackend.BackendOf(f.Client()) }
+func (f fixed) Backend() backend.Backend   { return f.newBackend() }
 func (f fixed) notReady(ended error) error { return explainByHealth(f.Backend(), ended) }
 func (fixed) listens() bool                { return true }
 func (fixed) Drain()                       {}
@@ -62,12 +68,9 @@ func (fixed) Leave()                       {}
 
 func (f fixed) httpBackend() (backend.Backend, func() (string, string)) { return f.Backend(), f.Leader }
 
-// loopbackOnly is the transport of a member that has neither TLS nor Insecure.
-type loopbackOnly struct{ *peerwire.Transport }
-
-// BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
-func (l loopbackOnly) BadAddress(addr string) string {
-	if why := l.Transport.BadAddress(addr); why != "" || isLoopback(addr) {
+// badAddressWithoutTLS is the hook BadAddress of a member that has neither TLS nor Insecure.
+func badAddressWithoutTLS(addr string) string {
+	if why := peerwire.BadAddress(addr); why != "" || isLoopback(addr) {
 		return why
 	}
 	return "needs PeerTLS: without TLS only loopback addresses are allowed (or set Insecure)"

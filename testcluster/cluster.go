@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/join/instance"
+	"github.com/raftlock/raftlock/internal/serve/nodehooks"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
@@ -218,7 +219,6 @@ func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
 	defer m.mu.Unlock()
 	m.mu.disk = m.mu.disk.Reopen()
 	m.mu.hold = newFaultyDisk(m.mu.disk, &m.faults, newProcess(m.warp.Clock()))
-	m.mu.hold.rest = c.rest
 	m.mu.transport = c.network.Transport(m.addr)
 	if m.mu.initial == nil {
 		m.mu.initial = present
@@ -226,7 +226,7 @@ func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
 	return raftlock.Config{
 		Name: m.name, ClusterName: clusterName, InitialCluster: m.mu.initial, Readmit: c.readmit,
 		Storage: m.mu.hold, Transport: nic{m.mu.transport, m.mu.hold.process},
-		Logger:        c.journal.logger(),
+		Logger: c.journal.logger(), Hooks: nodehooks.Hooks{Clock: m.warp.Clock(), Rest: c.rest},
 		ClientAddress: c.clientAddress(i), TickInterval: c.tick, Limits: c.limits, Snapshots: c.snaps,
 	}
 }

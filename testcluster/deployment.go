@@ -213,6 +213,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
 		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
 	}
+	cfg.Node.Hooks.Clock = i.warp.Clock()
 	if d.cfg.Arbiter {
 		disk.ephemeral, cfg.Ephemeral, cfg.HasDefaultDirectory = true, true, true
 		cfg.Sign = d.sign

@@ -9,8 +9,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock"
-	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 )
 
 // errDiskFails is what a disk that FailDisk broke says.
@@ -107,7 +105,6 @@ type faultyDisk struct {
 	*raftlock.MemoryStorage
 	faults  *faults
 	process process
-	rest    *loop.Rest // may be nil
 
 	mu struct {
 		sync.Mutex
@@ -120,9 +117,6 @@ type faultyDisk struct {
 func newFaultyDisk(disk *raftlock.MemoryStorage, f *faults, p process) *faultyDisk {
 	return &faultyDisk{MemoryStorage: disk, faults: f, process: p}
 }
-
-// Clock is that of the machine: the member lives by it.
-func (d *faultyDisk) Clock() clock.Clock { return d.process.clock }
 
 // meet waits for process and disk before a write.
 func (d *faultyDisk) meet() error { return d.process.write(d.faults) }

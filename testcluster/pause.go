@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
@@ -86,7 +87,7 @@ type nic struct {
 
 // Serve implements raftlock.Transport.
 func (n nic) Serve(accept func(raftlock.PeerStream)) error {
-	return n.Transport.Serve(func(s raftlock.PeerStream) { accept(socket{s, n.process}) })
+	return n.Transport.Serve(func(s raftlock.PeerStream) { accept(socket{s, peers.GuardOf(s), n.process}) })
 }
 
 // Dial implements raftlock.Transport.
@@ -98,13 +99,14 @@ func (n nic) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error)
 	if err != nil {
 		return nil, err
 	}
-	return socket{s, n.process}, nil
+	return socket{s, peers.GuardOf(s), n.process}, nil
 }
 
 // socket is one of its streams. The machine's buffers take what comes during a
 // pause.
 type socket struct {
 	raftlock.PeerStream
+	peers.Guard
 	process process
 }
 
@@ -161,9 +163,4 @@ func (c clientConn) Write(b []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)
-}
-
-// SpeaksFor lets a member check the certificate of its peer.
-func (s socket) SpeaksFor(name, addr string) error {
-	return s.PeerStream.(interface{ SpeaksFor(name, addr string) error }).SpeaksFor(name, addr)
 }

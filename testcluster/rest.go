@@ -1,7 +1,6 @@
 package testcluster
 
 import (
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
@@ -21,6 +20,3 @@ func (c *Cluster) mayRest() bool {
 	}
 	return true
 }
-
-// Rest is for loop.RestOf.
-func (d *faultyDisk) Rest() *loop.Rest { return d.rest }

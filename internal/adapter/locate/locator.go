@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 )
 
@@ -123,10 +124,8 @@ func (l *Locator) exchange(ctx context.Context, name string, question *startup.H
 	}
 	defer func() { _ = stream.Close() }() // the answer is here, or the error that matters
 	defer context.AfterFunc(ctx, func() { _ = stream.Close() })()
-	if certified, ok := stream.(interface{ SpeaksFor(name, addr string) error }); ok {
-		if err := certified.SpeaksFor(name, addr); err != nil {
-			return startup.Hello{}, err
-		}
+	if err := peers.GuardOf(stream).SpeaksFor(name, addr); err != nil {
+		return startup.Hello{}, err
 	}
 	if err := stream.Send(b); err != nil {
 		return startup.Hello{}, err

@@ -93,7 +93,7 @@ func (t *Transport) connect(ctx context.Context, addr, endpoint string) (*link, 
 
 // BadAddress tells Node.AddMember why it must refuse an address; "" if it need not.
 // The port must be digits. What other texts mean depends on each member's resolver.
-func (*Transport) BadAddress(addr string) string {
+func BadAddress(addr string) string {
 	host, port, _ := net.SplitHostPort(addr) // empty after an error
 	if number, err := strconv.ParseUint(port, 10, 16); err != nil || number == 0 {
 		return "must be host:port, with a port from 1 to 65535"

@@ -308,7 +308,7 @@ func TestBadAddressRefusesHostsThatCannotExist(t *testing.T) {
 		true:  {" n1", "n 1", "n1\n", "a..b", ".", ".a", "a/b", "n2=host", "*.example", "10.0.0.256", "10.0.1", "::g", label + "a", strings.Repeat(label+".", 4)},
 	} {
 		for _, host := range hosts {
-			if why := new(Transport).BadAddress(net.JoinHostPort(host, "7101")); (why != "") != bad {
+			if why := BadAddress(net.JoinHostPort(host, "7101")); (why != "") != bad {
 				t.Errorf("host %q: the refusal is %q", host, why)
 			}
 		}

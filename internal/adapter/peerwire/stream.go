@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
 )
 
 var (
@@ -150,3 +151,5 @@ func explain(err error, link *link) error {
 		return errors.New(status.Convert(err).Message())
 	}
 }
+
+var _ peers.Guard = (*stream)(nil)

@@ -149,8 +149,8 @@ func (p *Peers) NoteRemoval(name string) {
 // Address is where a peer is reached: where the configuration says, or what the
 // log has for a name that the configuration lacks, or that was added again since.
 func (p *Peers) Address(name string) (string, error) {
-	if p.cfg.Manager != nil {
-		if addr := p.cfg.Manager.AddressOf(name); addr != "" {
+	if p.cfg.AddressOf != nil {
+		if addr := p.cfg.AddressOf(name); addr != "" {
 			return addr, nil
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
@@ -21,13 +22,16 @@ type attacked struct {
 func (a *attacked) Serve(accept func(raftlock.PeerStream)) error {
 	return a.Transport.Serve(func(s raftlock.PeerStream) {
 		if a.evil.Load() {
-			s = evilStream{s}
+			s = evilStream{PeerStream: s}
 		}
 		accept(s)
 	})
 }
 
-type evilStream struct{ raftlock.PeerStream }
+type evilStream struct {
+	raftlock.PeerStream
+	peers.Unguarded
+}
 
 func (evilStream) SpeaksFor(_, addr string) error {
 	if addr != "evil" {

@@ -45,11 +45,9 @@ func (p *Peers) greetWith(ctx context.Context, name string, why startup.Purpose,
 	if err != nil {
 		return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
 	}
-	if checked, ok := stream.(certified); ok {
-		if err := checked.SpeaksFor(name, addr); err != nil {
-			_ = stream.Close() // the certificate is the error that matters
-			return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
-		}
+	if err := GuardOf(stream).SpeaksFor(name, addr); err != nil {
+		_ = stream.Close() // the certificate is the error that matters
+		return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
 	}
 	mine := p.bootstrap.Hello(name, why)
 	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
@@ -281,10 +279,8 @@ func (p *Peers) welcome(stream Stream) (startup.Hello, error) {
 		p.cfg.Recorder.PeerRefused(reason)
 		answer.Refusal = p.refuseCertificate(&theirs, refused)
 	}
-	if limited, ok := stream.(interface{ Trust() }); ok && refused == nil {
-		limited.Trust() // before the peer has the answer, and begins to send
-	}
 	if refused == nil {
+		GuardOf(stream).Trust()        // before the peer has the answer, and begins to send
 		p.bootstrap.NoteHello(&theirs) // before the answer, on which the peer may end
 	}
 	answer = answer.For(&theirs)
@@ -320,12 +316,6 @@ func (p *Peers) missHello(why error, timedOut bool) error {
 // errNotStarted refuses a peer for a moment: members start one after the other.
 var errNotStarted = fmt.Errorf("%w: this member is not started yet", startup.ErrTooEarly)
 
-// certified is a stream that knows the certificate of its peer.
-type certified interface {
-	// SpeaksFor returns an error if the certificate is not that of this member.
-	SpeaksFor(name, addr string) error
-}
-
 // speaksFor refuses who shows the certificate of another than it says it is: a client, for
 // instance, whose certificate is of the same authority. Of one whose address is not known
 // here, the address that it tells has to do; who tells none is nobody.
@@ -333,10 +323,7 @@ type certified interface {
 // The address that is known here may be outdated. So this member still learns from a peer whose
 // certificate fits the address that it tells. That peer's next hello may then be accepted.
 func (p *Peers) speaksFor(stream Stream, theirs *startup.Hello) error {
-	checked, ok := stream.(certified)
-	if !ok {
-		return nil
-	}
+	checked := GuardOf(stream)
 	said := theirs.Addresses[theirs.Name]
 	addr, err := p.Address(theirs.Name)
 	if err != nil {

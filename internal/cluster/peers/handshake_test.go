@@ -361,6 +361,7 @@ func TestNoHelloEndsAMemberThatHoldsData(t *testing.T) {
 
 // wrongCertificate is a stream of somebody whose certificate is good for another host.
 type wrongCertificate struct {
+	Unguarded
 	recited
 	asked string
 	heard [][]byte

@@ -34,9 +34,6 @@ func newHelloTurns() helloTurns {
 	}
 }
 
-// watched is a stream that tells when its connection is closed.
-type watched interface{ Gone() <-chan struct{} }
-
 var errUnread = errors.New("the connection was closed before its handshake was read")
 
 // decode waits only while the stream is open. So the transport's limits on strangers bound the
@@ -50,13 +47,9 @@ func (h helloTurns) decode(stream Stream, b []byte) (startup.Hello, error) {
 	if queue.waiting.Add(1) > queue.most {
 		return startup.Hello{}, errors.New("too many concurrent handshakes")
 	}
-	var gone <-chan struct{}
-	if w, ok := stream.(watched); ok {
-		gone = w.Gone()
-	}
 	select {
 	case queue.turn <- struct{}{}:
-	case <-gone:
+	case <-GuardOf(stream).Gone():
 		return startup.Hello{}, errUnread
 	}
 	defer func() { <-queue.turn }()

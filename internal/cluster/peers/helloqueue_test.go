@@ -65,6 +65,7 @@ func TestSmallHellosTakeTurns(t *testing.T) {
 
 // leaving is a stream whose connection is closed with gone.
 type leaving struct {
+	Unguarded
 	recited
 	gone chan struct{}
 }
@@ -80,7 +81,7 @@ func TestHellosOfClosedConnectionsKeepNoMemberOut(t *testing.T) {
 		queue, gone := b.node.peers.hellos.small, make(chan struct{})
 		queue.turn <- struct{}{}
 		for range queue.most {
-			go b.node.peers.Accept(&leaving{recited{frames: [][]byte{hello}}, gone})
+			go b.node.peers.Accept(&leaving{Unguarded{}, recited{frames: [][]byte{hello}}, gone})
 		}
 		synctest.Wait()
 		close(gone)

@@ -132,6 +132,7 @@ func TestStrangerAtAnAddressHidesNoWarningAboutAMember(t *testing.T) {
 // impostor is a stream of a stranger who says a member's name. The error names its host, and
 // the address that was checked.
 type impostor struct {
+	Unguarded
 	recited
 	host string
 }
@@ -145,7 +146,7 @@ func TestStrangerWithAMembersNameHidesNoOtherWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBesieged(t)
 		for i := range 2 * maxSaid {
-			b.node.peers.Accept(&impostor{recited{b.says(startup.Asks)}, fmt.Sprintf("2001:db8::%x", i)})
+			b.node.peers.Accept(&impostor{Unguarded{}, recited{b.says(startup.Asks)}, fmt.Sprintf("2001:db8::%x", i)})
 		}
 		b.n2.Target = "n3"
 		b.node.peers.Accept(&recited{frames: b.says(startup.Asks)})
@@ -164,7 +165,7 @@ func TestStrangerWhoTellsAnAddressHidesNoWarningAboutAMember(t *testing.T) {
 		b := besieged{n2: startup.Hello{Identity: storage.Identity{Name: "n1"}}}
 		for i := range 2 * maxSaid {
 			b.n2.Addresses = map[string]string{"n1": fmt.Sprint("web-1:", i)}
-			n.peers.Accept(&impostor{recited{b.says(startup.Asks)}, "web-1"})
+			n.peers.Accept(&impostor{Unguarded{}, recited{b.says(startup.Asks)}, "web-1"})
 		}
 		b.n2.Name = "n2"
 		n.peers.Accept(&wrongCertificate{recited: recited{frames: b.says(startup.Asks)}})
@@ -227,7 +228,7 @@ func TestHangingUpBeforeTheHelloIsReadCausesNoWarning(t *testing.T) {
 			n, gone := startMember(t, storage.NewMemoryStorage(), nil), make(chan struct{})
 			n.peers.hellos.small.turn <- struct{}{}
 			time.AfterFunc(after, func() { close(gone) })
-			n.peers.Accept(&leaving{recited{frames: [][]byte{[]byte("{}")}}, gone})
+			n.peers.Accept(&leaving{Unguarded{}, recited{frames: [][]byte{[]byte("{}")}}, gone})
 			if n.log.count("rejected or broken") != want {
 				t.Errorf("closed after %v, the log is %q", after, n.log.lines)
 			}

@@ -44,8 +44,8 @@ type Config struct {
 	Recorder *observe.Recorder
 
 	ElectionTimeout time.Duration
-	Readmit         bool    // see raftlock.Config
-	Manager         Manager // nil unless the cluster chooses its voters
+	Readmit         bool                     // see raftlock.Config
+	AddressOf       func(name string) string // see nodehooks.Hooks; it may be nil
 }
 
 // Peers is a member's way to the other members. All methods may be called concurrently,

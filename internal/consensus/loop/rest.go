@@ -41,14 +41,6 @@ func NewRest(allowed func() bool) *Rest {
 	return s
 }
 
-// RestOf returns the rest that a member's storage belongs to. It is nil outside of test clusters.
-func RestOf(storage any) *Rest {
-	if s, ok := storage.(interface{ Rest() *Rest }); ok {
-		return s.Rest()
-	}
-	return nil
-}
-
 // Stir ends the rest, and delays the next one. Call it before a fault. s may be nil.
 func (s *Rest) Stir() {
 	if s == nil {

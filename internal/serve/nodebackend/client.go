@@ -9,7 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 
-// BackendOf returns what is behind a client of Member.NewClient. It panics for any other client.
+// BackendOf is for tests. It returns what is behind a client of Member.NewClient. It panics for any other client.
 func BackendOf(c client.Client) *Backend { return c.(*localClient).Backend }
 
 // As returns a client that makes all its calls for one caller. Its Close closes the backend.

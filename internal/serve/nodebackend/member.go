@@ -89,6 +89,9 @@ func New(cfg Config) *Member {
 	return m
 }
 
+// NewBackend returns a backend with retries of its own.
+func (m *Member) NewBackend() *Backend { return newBackend(m) }
+
 // NewClient returns a client of its own. Its Close closes only itself.
 func (m *Member) NewClient() client.Client { return newBackend(m).As(backend.Caller{}) }
 

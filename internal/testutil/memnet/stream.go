@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/cluster/peers"
 )
 
 // wire is one stream: its two ends, and the clock of its stall.
@@ -84,6 +85,12 @@ func (s *stream) Recv() ([]byte, error) {
 	}
 	return frame, nil
 }
+
+var _ peers.Guard = (*stream)(nil)
+
+// Trust and Gone complete peers.Guard. This network has no limits on strangers.
+func (*stream) Trust()                {}
+func (*stream) Gone() <-chan struct{} { return nil }
 
 // SpeaksFor returns an error if the network is Certified, and the peer is not at addr.
 func (s *stream) SpeaksFor(_, addr string) error {

@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/base/connmem"
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -82,7 +83,7 @@ func newOutlet(cfg *Config, service *lockservice.Service, certs *certificates) *
 // mayCheckCalls reports whether the stream could take calls past a check in these options.
 func mayCheckCalls(options []grpc.ServerOption) bool {
 	return slices.ContainsFunc(options, func(option grpc.ServerOption) bool {
-		_, harmless := option.(interface{ AllowsStream() })
+		_, harmless := option.(callstream.ObservingOption)
 		return !harmless
 	})
 }

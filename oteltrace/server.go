@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/input"
 )
 
@@ -62,7 +63,8 @@ type lockRequest interface{ GetLockId() string }
 // observer is an option that need not see the calls on a stream.
 type observer struct{ grpc.ServerOption }
 
-// AllowsStream is the marker that package embed looks for.
+var _ callstream.ObservingOption = observer{}
+
 func (observer) AllowsStream() {}
 
 // inject puts the span of ctx into the headers of the gRPC calls that are made with it.

@@ -18,11 +18,12 @@ type Clock struct {
 	agenda *Agenda // nil unless the clock is shared
 }
 
-// Of is the clock that something lives by, a handle or the disk of a member, so
-// that who uses it counts in the same time: what its method Clock returns, and
-// package time for what has none, as whatever other modules make. For a client, use clientenv.Clock.
+// Clocked is a client, handle or backend that may live by a simulated clock.
+type Clocked interface{ Clock() Clock }
+
+// Of returns the clock of c, or package time if c is not Clocked. For a client, which may be wrapped, use clientenv.Clock.
 func Of(c any) Clock {
-	if machine, ok := c.(interface{ Clock() Clock }); ok {
+	if machine, ok := c.(Clocked); ok {
 		return machine.Clock()
 	}
 	return Clock{}

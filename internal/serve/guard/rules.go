@@ -112,10 +112,13 @@ func (c *Call) rule() (r rule, ok bool) {
 	return r, ok
 }
 
+// lockRequest is a generated message that names a lock.
+type lockRequest interface{ GetLockId() string }
+
 // CallOf describes a gRPC call. request is nil if it has none, or a broken one.
 func CallOf(ctx context.Context, method string, request any) Call {
 	call := Call{Call: access.Call{Method: method}, grpc: true, proxied: backend.RestrictionOf(ctx)}
-	if named, ok := request.(interface{ GetLockId() string }); ok {
+	if named, ok := request.(lockRequest); ok {
 		call.Lock = named.GetLockId()
 	}
 	if release, ok := request.(*pb.ReleaseRequest); ok {

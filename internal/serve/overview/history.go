@@ -75,12 +75,15 @@ type Link struct {
 	WaitsFor string `json:"waits_for,omitempty"`
 }
 
+// A HistorySource is a Source that also has the recent events of locks.
+type HistorySource interface {
+	GetHistory(context.Context) (*pb.History, error)
+}
+
 // ReadHistory returns the history of the locks that match. Leader changes count as those of the name "".
 // What cannot be read is a note.
 func ReadHistory(ctx context.Context, from Source, matches func(lock string) bool) History {
-	source, ok := from.(interface {
-		GetHistory(context.Context) (*pb.History, error)
-	})
+	source, ok := from.(HistorySource)
 	if !ok {
 		return historyOf(diagnostics.Unsupported(), matches)
 	}

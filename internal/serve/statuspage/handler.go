@@ -143,10 +143,13 @@ type place struct {
 	stuck    atomic.Bool // the request only waits for a write to end: see maxStuck
 }
 
+// identified is a source that reads for an authenticated caller, as guard.Remote does.
+type identified interface{ Identity() string }
+
 // serve calls run if there is a place for the caller. Otherwise it answers why there is none.
 func (p *places) serve(w http.ResponseWriter, caller overview.Source, run func(*place)) (ran bool) {
 	at := new(place)
-	if named, ok := caller.(interface{ Identity() string }); ok {
+	if named, ok := caller.(identified); ok {
 		at.identity = named.Identity()
 	}
 	if status, why := p.enter(at); status != http.StatusOK {

@@ -132,6 +132,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/join/mandate",      // likewise
 		"github.com/raftlock/raftlock/internal/join/workcopy",     // likewise
 		"github.com/raftlock/raftlock/internal/base/statustext",   // likewise
+		"github.com/raftlock/raftlock/internal/base/asciijson",    // likewise
 		"github.com/raftlock/raftlock/arbiter",                    // likewise
 		"github.com/raftlock/raftlock/fence",                      // for arbiter; both use only the standard library
 		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased

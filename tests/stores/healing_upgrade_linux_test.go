@@ -32,7 +32,7 @@ func upgradeAndRollBack(f *fleet, n int) {
 	f.firstStart(n)
 	f.work(f.remote)
 	f.awaitWork(f.remote)
-	work := &finishedWork{fleet: f}
+	work := &upgradeWork{fleet: f}
 	work.joinIn(f.running...)
 	f.awaitEvent(time.Time{}, "", "ran", "idle")
 	f.ask("pause idle", "paused", f.remote)
@@ -65,14 +65,14 @@ func upgradeAndRollBack(f *fleet, n int) {
 	}
 }
 
-// finishedWork has one piece for each instance that has ever started.
-type finishedWork struct {
+// upgradeWork has one piece for each instance that has ever started.
+type upgradeWork struct {
 	*fleet
 	pieces []string
 }
 
 // joinIn makes pods hold locks, run the jobs, finish a piece of their own, and ask for all earlier pieces again.
-func (w *finishedWork) joinIn(pods ...*pod) {
+func (w *upgradeWork) joinIn(pods ...*pod) {
 	w.t.Helper()
 	for _, p := range pods {
 		w.work(p)
@@ -91,7 +91,7 @@ func (w *finishedWork) joinIn(pods ...*pod) {
 	w.awaitEvent(now, "", "ran", "bills")
 }
 
-func (w *finishedWork) checkNothingIsRepeated() {
+func (w *upgradeWork) checkNothingIsRepeated() {
 	w.checkEachRunOnce("report")
 	w.checkEachRunOnce("bills")
 	for _, piece := range w.pieces {

@@ -82,6 +82,7 @@ type Deployment struct {
 
 	// See deploymentHooks.
 	hidesPrimary bool
+	hasMarkFiles bool
 	clusterName  string
 	sign         mandate.Signer
 
@@ -192,7 +193,9 @@ func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(
 
 // RestartEmpty is like Restart, but with an empty disk.
 func (d *Deployment) RestartEmpty(old *Instance) *Instance {
-	return d.start(old.Name(), old.zone, d.newDisk(old.disk.ephemeral))
+	disk := d.newDisk(old.disk.ephemeral)
+	disk.LateMark = old.disk.LateMark
+	return d.start(old.Name(), old.zone, disk)
 }
 
 func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
@@ -225,6 +228,9 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		}
 		cfg.Arbiter, cfg.ArbiterGrace, cfg.Audit = arbiterLink{d.arbiter, i}, d.cfg.ArbiterGrace, slog.New(takeoverLog{cfg.Node.Logger.Handler(), d.recorder})
 		cfg.WallClock = func() time.Time { return time.Now().Add(time.Duration(i.skew.Load())) }
+		if d.hasMarkFiles {
+			cfg.MarkFile = markFile{disk}
+		}
 		if d.hidesPrimary {
 			cfg.Arbiter = struct{ arbiter.Store }{cfg.Arbiter}
 		}

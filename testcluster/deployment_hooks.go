@@ -28,6 +28,8 @@ func (d deploymentHooks) UseSettings(clusterName, text string) {
 	d.sign = keys.MACs
 }
 
+func (d deploymentHooks) UseMarkFiles() { d.hasMarkFiles = true }
+
 func (d deploymentHooks) SplitPrimary() { d.arbiter.change(func() { d.arbiter.isSplit = true }) }
 
 func (d deploymentHooks) DelayArbiterFor(name string, delay time.Duration) {

@@ -54,3 +54,17 @@ func (d *instanceDisk) Member() (string, error) {
 	}
 	return found.Identity.Name, nil
 }
+
+// markFile is an arbitration.MarkFile on an instance's disk.
+type markFile struct{ disk *instanceDisk }
+
+func (f markFile) Load() []byte  { return f.disk.LateMark }
+func (f markFile) Remove() error { return f.Save(nil) }
+
+func (f markFile) Save(mark []byte) error {
+	if !f.disk.process.stand() {
+		return raftlock.ErrClosed
+	}
+	f.disk.LateMark = mark
+	return nil
+}

@@ -29,6 +29,8 @@ type Machine struct {
 	Reliable []string
 	// Lasting are those of them that also outlast a restart of the process. They are tried first, and need no mirror.
 	Lasting []string
+	// Persistent are the Places that may outlast a reboot. A pod has none.
+	Persistent []string
 	// Memory is the place for mirrors. LastResort is the last of Places, which is beside it, and so needs no mirror.
 	// Both are "" if there is no such memory.
 	Memory, LastResort string
@@ -56,6 +58,7 @@ func ThisMachine() Machine {
 	isReplaced := func(place string) bool { // by Docker, or by systemd's PrivateTmp
 		return inPod || place == m.LastResort || inUnit && place == temporary
 	}
+	m.Persistent = slices.DeleteFunc(slices.Clone(m.Places), func(place string) bool { return isReplaced(place) || isInMemory(place) })
 	if m.Boot != "" {
 		m.Reliable = slices.DeleteFunc(slices.Clone(m.Places), isOnVolume)
 		m.Lasting = slices.DeleteFunc(slices.Clone(m.Reliable), isReplaced)

@@ -53,6 +53,9 @@
 //     2. Compatible changes: Each writer drops the keys that it does not know, so a key that must stay needs a
 //     new version. An instance neither renews nor takes over an unknown version. See
 //     internal/join/mandate/testdata/record-version1.json.
+//   - a late mark (internal/join/mandate/latemark.go), the file `closed-*` beside the default data directories.
+//     Version marker: the key `raftlock_late_mark`, 1. Compatible changes: Optional keys can be added. Any other
+//     version is discarded, and a takeover replaces it. See internal/join/mandate/testdata/latemark-version1.json.
 //   - an instance's greeting to the command (internal/adapter/localsocket/greeting.go), at its socket
 //     `local-*.sock`. Version marker: the key `raftlock_local`, 1. Compatible changes: Optional keys can be
 //     added. The command reports an unknown version. After it, the gRPC stream raftlock.Local1/Operate can

@@ -20,14 +20,17 @@ type DeploymentHooks interface {
 	SnapshotArbiter() (restore func())
 	// SkewInstance sets by how much the wall clock is ahead by which a running instance writes the record.
 	SkewInstance(name string, by time.Duration)
+	// UseMarkFiles puts the instances that start from now on on machines instead of pods. They keep a late mark
+	// on their disks, and RestartEmpty is a reboot, which keeps only that.
+	UseMarkFiles()
 	// DiskOf returns the disk of a running instance. Read or change it only after the instance has ended.
 	DiskOf(name string) *Disk
 }
 
 // Disk is what an instance has stored.
 type Disk struct {
-	State []byte
-	Log   *storage.MemoryStorage
+	State, LateMark []byte
+	Log             *storage.MemoryStorage
 }
 
 // DeploymentCarrier is Carrier for a testcluster.Deployment.

@@ -1,0 +1,164 @@
+package join
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// onMachine runs a test on the only instance of a cluster. It has a file for a late mark.
+func onMachine(t *testing.T, test func(*testing.T, *site, *testcluster.Instance)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true})
+		clusterhooks.OfDeployment(s.Deployment).UseMarkFiles()
+		only := s.Start("")
+		s.grantsWithin(15*time.Second, only.Client())
+		time.Sleep(10 * time.Second)
+		test(t, s, only)
+	})
+}
+
+// stopAfterTheDatabase returns the instance's disk. The database is back afterwards.
+func (s *site) stopAfterTheDatabase(i *testcluster.Instance, outage time.Duration) *clusterhooks.Disk {
+	s.t.Helper()
+	disk := clusterhooks.OfDeployment(s.Deployment).DiskOf(i.Name())
+	s.Arbiter().Down()
+	time.Sleep(outage)
+	s.stopsInTime(i)
+	if s.Arbiter().Heal(); disk.LateMark == nil {
+		s.t.Fatal("the instance has left no late mark")
+	}
+	return disk
+}
+
+func (s *site) stopsInTime(i *testcluster.Instance) {
+	s.t.Helper()
+	begun := time.Now()
+	if s.Stop(i); time.Since(begun) > 5*time.Second {
+		s.t.Errorf("the stop has taken %v, and Docker kills after 10 s", time.Since(begun))
+	}
+}
+
+func TestRebootAfterTheDatabaseNeedsNoGracePeriod(t *testing.T) {
+	for _, outage := range []time.Duration{0, 15 * time.Second, 2 * arbiterGrace} {
+		onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+			send := func(i *testcluster.Instance) bool {
+				sent, err := client.Once(t.Context(), i.Client(), "invoice", time.Hour, func(context.Context, int64) error { return nil })
+				check(t, err)
+				return sent
+			}
+			send(old)
+			s.grantsWithin(time.Second, old.Client()) // a token that the record lacks
+			s.stopAfterTheDatabase(old, outage)
+			next := s.RestartEmpty(old)
+			s.grantsWithin(8*time.Second, next.Client()) // it has another address, so it watches for 6 s
+			if s.beganBy(mandate.WasClosed); send(next) {
+				t.Error("finished work has run again")
+			}
+			if clusterhooks.OfDeployment(s.Deployment).DiskOf(next.Name()).LateMark != nil {
+				t.Error("the mark is still on the disk")
+			}
+		})
+	}
+}
+
+func TestOnlyVoterDoesNotWaitForHeldLocks(t *testing.T) {
+	for _, databaseStopsFirst := range []bool{false, true} {
+		onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+			held := s.hold(s.Dial(), "held", usualTTL)
+			if databaseStopsFirst {
+				s.stopAfterTheDatabase(old, 0)
+			} else {
+				s.stopsInTime(old)
+			}
+			next := s.RestartEmpty(old)
+			s.grantsWithin(8*time.Second, next.Client())
+			if s.awaitLock(next.Client(), "held", usualTTL); held.Err() == nil {
+				t.Error("two holders")
+			}
+		})
+	}
+}
+
+// A copy of the mark, as in an image of the machine, meets a cluster that has gone on.
+func TestLateMarkIsVoidAfterAnyWrite(t *testing.T) {
+	onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+		disk := s.stopAfterTheDatabase(old, 0)
+		mark := disk.LateMark
+		resumed := s.Restart(old)
+		if s.grantsWithin(5*time.Second, resumed.Client()); disk.LateMark != nil {
+			t.Error("a voter that resumes its log has kept the mark")
+		}
+		s.beganBy(mandate.Bootstrap)
+		held := s.hold(resumed.Client(), "invoice", usualTTL)
+		s.Arbiter().Cut(resumed) // so it cannot repair the record
+		s.Pause(resumed)
+		disk.LateMark = mark
+		twin := s.RestartEmpty(old)
+		s.Cut(twin, resumed)
+		s.Resume(resumed)
+		if s.awaitLock(twin.Client(), "invoice", healTime); held.Err() == nil {
+			t.Error("two holders")
+		}
+		s.beganBy(mandate.Abandoned)
+	})
+}
+
+// The writes after the mark's are lost, and the voter that has made them is out of reach.
+func TestFailoverVoidsALateMark(t *testing.T) {
+	onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+		disk := s.stopAfterTheDatabase(old, 0)
+		mark, failOver := disk.LateMark, s.Arbiter().Backup()
+		resumed := s.Restart(old)
+		s.grantsWithin(5*time.Second, resumed.Client())
+		held := s.hold(resumed.Client(), "invoice", usualTTL)
+		s.Arbiter().Cut(resumed)
+		failOver()
+		s.Pause(resumed)
+		disk.LateMark = mark
+		twin := s.RestartEmpty(old)
+		s.Cut(twin, resumed)
+		s.Resume(resumed)
+		if s.awaitLock(twin.Client(), "invoice", healTime); held.Err() == nil {
+			t.Error("two holders")
+		}
+		s.beganBy(mandate.Abandoned)
+	})
+}
+
+// Only rows are put back, so the mark fits. The voter that runs gets its time to repair the record.
+func TestLateMarkOnRestoredRowsLetsALivingClusterGoFirst(t *testing.T) {
+	onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+		disk := s.stopAfterTheDatabase(old, 0)
+		mark, restore := disk.LateMark, clusterhooks.OfDeployment(s.Deployment).SnapshotArbiter()
+		resumed := s.Restart(old)
+		s.grantsWithin(5*time.Second, resumed.Client())
+		held := s.hold(resumed.Client(), "invoice", usualTTL)
+		s.Pause(resumed)
+		restore()
+		disk.LateMark = mark
+		twin := s.RestartEmpty(old)
+		s.Cut(twin, resumed)
+		time.Sleep(time.Second)
+		s.Resume(resumed)
+		time.Sleep(2 * arbiterGrace)
+		if s.beganBy(mandate.Bootstrap); held.Err() != nil {
+			t.Errorf("the holder has %v", held.Err())
+		}
+	})
+}
+
+func TestUnreadableLateMarkOnlyCostsTime(t *testing.T) {
+	onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+		disk := s.stopAfterTheDatabase(old, 0)
+		disk.LateMark = disk.LateMark[:len(disk.LateMark)/2]
+		s.grantsWithin(healTime, s.RestartEmpty(old).Client())
+		s.beganBy(mandate.Abandoned)
+	})
+}

@@ -111,7 +111,7 @@ func TestOutsiderTakesOverOnlyIfNobodyElseDoes(t *testing.T) {
 	} {
 		withoutJoin(t, 1, func(t *testing.T, s *site) {
 			old, outsider := s.Instances()[0], startHidden(s.Deployment, 1)[0]
-			time.Sleep(20 * time.Second)
+			time.Sleep(3 * arbiterGrace)
 			c.end(s, old)
 			time.Sleep(arbiterGrace)
 			s.says(s.health(outsider), "lets other instances go first")
@@ -126,4 +126,19 @@ func TestOutsiderTakesOverOnlyIfNobodyElseDoes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The only instance needs no peer port, so a closed one shows only in a rollout.
+func TestRolloutBehindAClosedPortWaitsAsLongAsItOverlaps(t *testing.T) {
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		old := s.Instances()[0]
+		for range 2 {
+			next := startHidden(s.Deployment, 1)[0]
+			time.Sleep(arbiterGrace / 3)
+			s.Stop(old)
+			s.grantsWithin(arbiterGrace/3+5*time.Second, next.Client())
+			s.beganBy(mandate.WasClosed)
+			old = next
+		}
+	})
 }

@@ -11,6 +11,7 @@ var outsiderRows = []healingRow{
 	{"a laptop without a route sees a redeployment", false, redeployBesideLaptop},
 	{"a laptop behind NAT sees a rollout and a redeployment", false, rollBesideLaptop},
 	{"an instance behind a partition outlives the cluster", false, outliveCluster},
+	{"the only instance is rolled out behind a closed port", false, rollBehindClosedPort},
 	{"two containers have the same address", false, shareAddress},
 }
 
@@ -44,6 +45,7 @@ func (f *fleet) redeploy(old *pod) {
 func redeployBesideLaptop(f *fleet) {
 	staging := f.firstStart(1)[0]
 	laptop := f.startOutsider(staging)
+	<-time.After(time.Minute) // it lets others go first for as long as it has been shut out
 	f.redeploy(staging)
 	if got := f.events.find(time.Time{}, laptop.name, "granted", ""); len(got) > 0 {
 		f.t.Errorf("the laptop has taken over: %v", got)
@@ -67,6 +69,20 @@ func rollBesideLaptop(f *fleet) {
 	f.redeploy(next)
 	if strings.Contains(laptop.log.String(), "msg=takeover") {
 		f.t.Error("the laptop has taken over")
+	}
+}
+
+// The new instance passes the service's own probe after 20 s, and the old one then stops.
+func rollBehindClosedPort(f *fleet) {
+	old := f.firstStart(1)[0]
+	ready := time.After(20 * time.Second)
+	next := f.startOutsider(old)
+	<-ready
+	stopped := time.Now()
+	f.stop(old)
+	f.report("the new instance is served", f.awaitEvent(stopped, next.name, "granted", "").at.Sub(stopped), 25*time.Second)
+	if <-time.After(10 * time.Second); strings.Contains(next.log.String(), "advertises the same address") {
+		f.t.Error("the new instance warns about itself")
 	}
 }
 

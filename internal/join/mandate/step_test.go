@@ -140,8 +140,10 @@ func TestOutsiderLetsOthersGoFirst(t *testing.T) {
 		waits     time.Duration
 	}{
 		"a writer that has just exited": {"other:1", errors.New("refused"), 2, "looking for the cluster", 0},
-		"a cluster behind a firewall":   {"other:1", errors.New("timeout"), 4, `on host "web-7", but this instance cannot reach it at other:1`, 2 * time.Minute},
-		"the same address":              {"own:1", nil, 4, `on host "web-7", which advertises the same address`, 2 * time.Minute},
+		"a cluster behind a firewall":   {"other:1", errors.New("timeout"), 4, `on host "web-7", but this instance cannot reach it at other:1`, 20 * time.Second},
+		"a firewall, for a minute":      {"other:1", errors.New("timeout"), 21, "cannot reach it", time.Minute},
+		"a laptop, for an hour":         {"other:1", errors.New("timeout"), 1200, "cannot reach it", 2 * time.Minute},
+		"the same address":              {"own:1", nil, 4, `on host "web-7", which advertises the same address`, 20 * time.Second},
 	} {
 		p := newProcess(recordOf(200, 9), 0)
 		p.situation.Unreached = c.unreached

@@ -14,6 +14,7 @@ type State struct {
 	keys     *secret.Keyring // of Stored.Secret, or nil
 	known    *mandate.Record // the newest that it has seen
 	lastRead *mandate.Record // or written
+	ownNonce uint64          // of its last write, which may have failed
 	// metOneWithout: it has heard an instance that knows a cluster, and has no arbiter.
 	metOneWithout bool
 	asked         bool // its first read has ended

@@ -138,3 +138,28 @@ func TestMissingNameIsReportedAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// It could not reach its predecessor, has taken over, and reads its own record.
+func TestOutsiderDoesNotWarnAboutItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, book, db := newSite(t), new(logBook), new(database)
+		alone := func(c *Config) { c.Arbiter, c.Ephemeral, c.Resolve = db, true, nil }
+		old := s.start("a", alone, func(c *Config) { c.Address = "silent:1" })
+		s.token(old, 20*time.Second)
+		next := s.start("b", alone, book.attach)
+		time.Sleep(20 * time.Second)
+		if log := book.take(); !strings.Contains(log, "cannot reach the cluster") {
+			t.Fatalf("want a warning about the predecessor:\n%s", log)
+		}
+		time.Sleep(warnInterval - 30*time.Second)
+		old.Leave()
+		s.check(old.Close())
+		time.Sleep(10 * time.Second)
+		book.take()
+		s.token(next, time.Minute)
+		time.Sleep(10 * time.Second)
+		if log := book.take(); strings.Contains(log, "cannot reach the cluster") {
+			t.Errorf("it warns about itself:\n%s", log)
+		}
+	})
+}

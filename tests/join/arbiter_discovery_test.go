@@ -2,6 +2,7 @@ package join
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -139,6 +140,25 @@ func TestRolloutBehindAClosedPortWaitsAsLongAsItOverlaps(t *testing.T) {
 			s.grantsWithin(arbiterGrace/3+5*time.Second, next.Client())
 			s.beganBy(mandate.WasClosed)
 			old = next
+		}
+	})
+}
+
+// Two batch programs run beside the service, and do not call Leave. If they got votes, their end would stop all locks.
+func TestSeatGoesToTheReplacementInARollout(t *testing.T) {
+	withoutJoin(t, 3, func(t *testing.T, s *site) {
+		service, batch := s.Instances(), start(s.Deployment, 2)
+		s.Settle()
+		for range 2 {
+			for n, old := range service {
+				time.Sleep(1234 * time.Millisecond)
+				service[n] = s.Replace(old)
+				for _, voter := range s.Settle() {
+					if slices.Contains(batch, voter) {
+						t.Fatalf("the batch program %s has got the seat of %s", voter.Name(), old.Name())
+					}
+				}
+			}
 		}
 	})
 }

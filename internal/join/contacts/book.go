@@ -19,6 +19,8 @@ type Contact struct {
 	Leader string
 	Roster uint64
 	At     time.Time
+	// Started is when its process began, by this instance's clock.
+	Started time.Time
 }
 
 // Book has the last message of each instance.

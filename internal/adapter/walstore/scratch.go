@@ -16,9 +16,10 @@ import (
 // A scratch directory is NAME-RANDOM in a directory of the user, who alone can enter it. Nobody looks at
 // one without its data, so making and removing it need no other lock. Part of the disk format, do not change.
 const (
-	scratchOwner = "owner" // its process keeps this file locked
-	scratchData  = "data"  // the data directory
-	scratchMark  = "mark"  // only what the next process may go on from has it: see Machine.markOf
+	scratchOwner  = "owner"  // its process keeps this file locked
+	scratchData   = "data"   // the data directory
+	scratchMark   = "mark"   // only what the next process may go on from has it: see Machine.markOf
+	scratchDevice = "device" // of the directory when it was last marked or adopted; it may be missing
 )
 
 // Machine is what scratch directories take from their host.
@@ -88,12 +89,22 @@ func (m *Machine) markOf(dir string) string {
 }
 
 func (m *Machine) mark(dir string) error {
+	if err := noteDevice(dir); err != nil {
+		return err
+	}
 	return os.WriteFile(filepath.Join(dir, scratchMark), []byte(m.markOf(dir)), fileutil.PrivateFileMode)
+}
+
+// noteDevice tells the directory from a snapshot of its file system, in which each file has the same inode and times.
+func noteDevice(dir string) error {
+	return os.WriteFile(filepath.Join(dir, scratchDevice), []byte(deviceID(dir)), fileutil.PrivateFileMode)
 }
 
 func (m *Machine) isMarked(dir string) bool {
 	mark, _ := readWhole(filepath.Join(dir, scratchMark)) // it may have none
-	return string(mark) == m.markOf(dir)
+	device, err := readWhole(filepath.Join(dir, scratchDevice))
+	isOnItsDevice := errors.Is(err, fs.ErrNotExist) || err == nil && string(device) == deviceID(dir)
+	return string(mark) == m.markOf(dir) && isOnItsDevice
 }
 
 // ScratchConfig says which scratch directories belong to an instance.
@@ -172,7 +183,7 @@ func (cfg *ScratchConfig) adopt(dir string) *Scratch {
 	if c == nil {
 		return nil
 	}
-	if cfg.isMarked(dir) && cfg.accepts(c) && syncTree(c.data()) == nil {
+	if cfg.isMarked(dir) && cfg.accepts(c) && syncTree(c.data()) == nil && noteDevice(dir) == nil {
 		return cfg.scratchIn(c)
 	}
 	_ = c.remove() // if it stays, it only takes space

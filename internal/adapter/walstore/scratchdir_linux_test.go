@@ -127,3 +127,32 @@ func TestSnapshotDoesNotRereadTheLogWithoutSharedMemory(t *testing.T) {
 		t.Error("the log was opened anew")
 	}
 }
+
+// Only the device tells a snapshot of LVM, ZFS or btrfs from its original, which still runs.
+func TestScratchOnAnotherDeviceIsNotAdopted(t *testing.T) {
+	for device, entries := range map[string]int{"the same": 1, "not noted": 1, "another": 0} {
+		t.Run(device, func(t *testing.T) {
+			cfg := newMachine(t)
+			p := startMember(t, cfg)
+			p.crash()
+			file := filepath.Join(p.scratch.dir, "device")
+			switch device {
+			case "not noted":
+				must(t, os.Remove(file))
+			case "another":
+				must(t, os.WriteFile(file, []byte(deviceID(file)+"1"), 0o600))
+			}
+			next := moveIn(t, cfg)
+			next.requireEntries(t, entries)
+			if noted, err := os.ReadFile(filepath.Join(next.scratch.dir, "device")); err != nil || string(noted) != deviceID(next.scratch.dir) {
+				t.Errorf("the directory has noted the device %q: %v", noted, err)
+			}
+		})
+	}
+}
+
+func TestDeviceIDTellsFileSystemsApart(t *testing.T) {
+	if memory, proc := deviceID("/dev/shm"), deviceID("/proc"); memory == "" || memory == proc {
+		t.Errorf("two file systems have the devices %q and %q", memory, proc)
+	}
+}

@@ -43,7 +43,8 @@
 //     the instance is a member with an arbiter, so that builds without mandates refuse it, and 1 otherwise. See
 //     internal/adapter/walstore/testdata/state-version2.json.
 //   - a default data directory (internal/adapter/walstore/scratch.go). Version marker: the prefix v2- of its
-//     name, and the 2 in its file `mark`. Compatible changes: None. A directory with an unknown or missing
+//     name, and the 2 in its file `mark`. Compatible changes: Optional files can be added, as `device` was.
+//     A directory with an unknown or missing
 //     `mark` is discarded, and a takeover replaces it. See TestMarkKeepsItsFormat, and the check of older data
 //     (tools/compat/arbiter_linux_test.go).
 //   - its mirror in /dev/shm (internal/adapter/walstore/mirrorformat.go). Version marker: the same `mark`, and

@@ -46,15 +46,10 @@ func callAfterCrash(f *fleet) {
 
 // The restart is a clean one. A crash would make the server another primary.
 func crashDuringRestart(f *fleet) {
-	s := newServer(f.t)
-	s.run(postgresBin+"initdb", "--no-sync", "--no-locale", "-E", "UTF8", "-A", "trust", "-U", "postgres", "data")
-	f.useServer(socketOfPostgreSQL("host=" + s.dir))
-	startServer := func() {
-		s.start(s.command(postgresBin+"postgres", "-D", "data", "-h", "", "-k", s.dir), syscall.SIGINT, connect(f.t, "postgres", f.source()).Ping)
-	}
+	startServer, stopServer := ownPostgreSQL(f)
 	startServer()
 	voters := f.startAtWork(2)
-	s.run(postgresBin+"pg_ctl", "stop", "-D", "data", "-m", "fast")
+	stopServer()
 	<-time.After(5 * time.Second)
 	f.kill(voters[0])
 	<-time.After(15 * time.Second)

@@ -53,7 +53,9 @@ func (in *Instance) noteReady(k *knowledge) {
 	}
 	returned := k.seat.serves() && k.seat.resumed
 	listens := time.Since(in.started) < in.interval && len(in.unheardVoters(k)) > 0
-	clusterIsReady := in.hasLeader(k) && !holdsBack(&k.view, in.report(k))
+	// A rollout stops a voter as soon as this instance is ready. So the leader must know by then that it can take the seat.
+	isAboutToQualify := k.view.Blocked && !k.closing && k.arbiter.Failure() == nil
+	clusterIsReady := in.hasLeader(k) && !holdsBack(&k.view, in.report(k)) && !isAboutToQualify
 	if returned || clusterIsReady && !listens {
 		in.update(func(k *knowledge) { k.newUntil = time.Now().Add(2 * in.cfg.Grace) })
 		close(in.ready)

@@ -34,6 +34,8 @@ type View struct {
 	// Both are zero until the leader knows.
 	Dialled      bool   `json:"dialled,omitempty"`
 	UndialableBy string `json:"undialable_by,omitempty"`
+	// Blocked repeats that instance's last report: the leader would give a free seat to another.
+	Blocked bool `json:"blocked,omitempty"`
 }
 
 // Arbiter is a summary of a mandate.Record.

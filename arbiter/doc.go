@@ -104,9 +104,11 @@
 //
 //   - Only an instance that the voters can dial becomes a voter, or is ready. One behind NAT takes locks, and
 //     holds up no rollout.
-//   - An instance that could not reach a running cluster, or be reached by it, lets all others go first. It
-//     takes over only two grace periods later than they would: 2 minutes after a graceful stop, and 3.5 minutes
-//     after a crash. The same goes for a real instance behind a partition. With SQLite, nobody waits like that:
+//   - An instance that could not reach a running cluster, or be reached by it, lets all others go first. After
+//     a crash, it takes over two grace periods later than they would, so after 3.5 minutes. After a graceful
+//     stop, it waits for as long as it could not reach the cluster, between a third of the grace period and two,
+//     so from 20 s to 2 minutes. One that only the voters could not dial waits 2 minutes.
+//     The same goes for a real instance behind a partition. With SQLite, nobody waits like that:
 //     a new container that cannot reach the old one has locks as soon as that has stopped gracefully. It is not
 //     ready before then, so the update must not wait for its probe.
 //

@@ -147,8 +147,8 @@
 // must also discover the cluster within that time, which [a stale DNS cache] can prevent.
 //
 // The last voter, or a voter without a quorum, waits for the full LeaveTimeout. It then logs a warning and
-// exits without erasing its log. With an arbiter, a last voter that holds no locks waits only 4 s, and without
-// Join not at all.
+// exits without erasing its log. With an arbiter, a last voter waits only 4 s, and without Join not at
+// all, unless it knows of a successor. Remote holders then lose their locks, and the next start waits for those.
 //
 // # Fixed members
 //

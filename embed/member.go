@@ -189,7 +189,7 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 
 // Leave hands this instance's vote to another, and returns when that is done, or after LeaveTimeout.
 // The member keeps serving until Close, but does not become a voter again. With fixed members,
-// Leave does nothing. The last voter waits for a successor while any lock is held, even by a process that has crashed.
+// Leave does nothing. With an arbiter, the last voter waits only for a successor that it knows of.
 //
 // Call it as soon as the shutdown begins, so that the cluster keeps its quorum if the process is killed
 // while it finishes its work. [Run] does that. With Open or Start, write:

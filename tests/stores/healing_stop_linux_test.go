@@ -72,6 +72,7 @@ func rebootInOrder(f *fleet, ownServer func(*fleet) (start, stop func())) {
 	if f.ask("once", "returned", p); len(f.events.all("ran", "once")) != 1 {
 		f.t.Error("finished work has run again")
 	}
+	f.stopInTime(p) // before the test removes its machine and its server
 }
 
 // The next start is elsewhere, so it watches the record for 6 s.

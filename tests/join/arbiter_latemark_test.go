@@ -162,3 +162,53 @@ func TestUnreadableLateMarkOnlyCostsTime(t *testing.T) {
 		s.beganBy(mandate.Abandoned)
 	})
 }
+
+// rebootAfterTheDatabase is a fault of the simulation. The only instance stops after its database. It starts again with
+// or without its log. An image of its machine, with the late mark, starts at any time, and cannot reach it.
+func (u *unattended) rebootAfterTheDatabase() {
+	u.Settle()
+	u.end(u.Stop, u.Instances()[1:]...)
+	u.Settle()
+	old := u.Instances()[0]
+	disk := clusterhooks.OfDeployment(u.Deployment).DiskOf(old.Name())
+	u.Arbiter().Down()
+	time.Sleep(time.Duration(u.dice.Int64N(int64(2 * shortGrace))))
+	u.end(u.Stop, old)
+	image := *disk
+	if u.Arbiter().Heal(); u.dice.IntN(4) == 0 {
+		u.Arbiter().Backup()() // the database comes back as another primary
+	}
+	u.Arbiter().LoseAnswers(u.dice.Float64()/2, u.span())
+	first := u.adopt(u.RestartEmpty(old))
+	time.Sleep(time.Duration(u.dice.Int64N(int64(shortGrace))))
+
+	u.Pause(first)
+	*disk = image
+	twin := u.Restart
+	if u.dice.IntN(2) == 0 {
+		twin = u.RestartEmpty
+	}
+	copied := u.adopt(twin(old))
+	u.Cut(first, copied)
+	u.Resume(first)
+	time.Sleep(time.Duration(u.dice.Int64N(int64(3 * shortGrace))))
+	u.end(u.Kill, copied) // it has the first one's name
+	u.Heal()
+	u.Arbiter().Heal()
+	u.fill()
+}
+
+// These are the figures of the operations guide for one replica.
+func TestLowerGraceShortensTheWaitAfterACrash(t *testing.T) {
+	for grace, want := range map[time.Duration]time.Duration{time.Minute: 100 * time.Second, 30 * time.Second: 65 * time.Second, 10 * time.Second: 45 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &site{Deployment: testcluster.NewDeployment(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true, ArbiterGrace: grace}), t: t}
+			old := s.Start("")
+			s.grantsWithin(15*time.Second, old.Client())
+			s.Kill(old)
+			if took := s.grantsWithin(want+3*time.Second, s.Start("").Client()); took < want-5*time.Second {
+				t.Errorf("with a grace period of %v, locks return after %v", grace, took)
+			}
+		})
+	}
+}

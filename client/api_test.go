@@ -50,6 +50,7 @@ var added = []string{
 	"NewClientID",
 	"NoWait",
 	"Once",
+	"Permanent",
 	"Permits",
 	"Shared",
 	"StreamAuto",

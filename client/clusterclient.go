@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
@@ -28,6 +29,7 @@ type clusterClient struct {
 	metrics        *counters // nil when off
 	releases       callctx.Releases
 	listeners      sync.Map
+	outageLog      loglimit.Limiter
 	reporter       *diagnostics.Reporter
 }
 
@@ -102,6 +104,9 @@ func (c *clusterClient) Reporter() *diagnostics.Reporter { return c.reporter }
 
 // Listeners implements callctx.Host.
 func (c *clusterClient) Listeners() *sync.Map { return &c.listeners }
+
+// OutageLog implements callctx.Host.
+func (c *clusterClient) OutageLog() *loglimit.Limiter { return &c.outageLog }
 
 // Releases implements callctx.Host.
 func (c *clusterClient) Releases() *callctx.Releases { return &c.releases }

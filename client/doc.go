@@ -3,7 +3,7 @@
 //   - [Do] runs a function while it holds a lock.
 //   - [Hold] takes a lock that you release in another function.
 //   - [Once] runs a function on one instance, and remembers its success.
-//   - [Lead] runs a function on one instance at a time, and again after it lost the lock.
+//   - [Lead] runs a function on one instance at a time, and again after an error or a lost lock.
 //   - [Dial] connects to a cluster. If your program embeds a member, use its Client instead.
 //
 // To run a job at set times, use [github.com/raftlock/raftlock/schedule.Run]. To run the

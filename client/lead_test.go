@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/wrappers"
+	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -111,9 +114,9 @@ func force(t *testing.T, c client.RaftLockClient, lock string) {
 	}
 }
 
-func TestLeadReturnsWhatItsWorkReturns(t *testing.T) {
+func TestLeadReturnsNilOrAPermanentError(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		for _, want := range []error{nil, errWork} {
+		for _, want := range []error{nil, client.Permanent(errWork), fmt.Errorf("wrapped: %w", schedule.Permanent(errWork))} {
 			in := startLead(t, c.Client())
 			term := in.works()
 			equal(t, "the token", term.token, info(t, c.Client(), "a").Version)
@@ -121,6 +124,59 @@ func TestLeadReturnsWhatItsWorkReturns(t *testing.T) {
 			equal(t, "the result", in.returns(), want)
 			isFree(t, c.Client(), "a")
 		}
+	})
+}
+
+func TestLeadLetsAnotherGoFirstAfterAnError(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		first := startLead(t, c.Client())
+		term := first.works()
+		second := startLead(t, c.Client())
+		second.waits(time.Second)
+		term.result <- errWork
+		term = second.works()
+		first.waits(10 * time.Second)
+		term.result <- client.ErrInvalidArgument // of some call of the work, so it is not Lead's own
+		term = first.works()
+		first.cancel()
+		term.result <- errWork
+		equal(t, "the result after the cancellation", first.returns(), errWork)
+		second.works().result <- nil
+		equal(t, "the result", second.returns(), nil)
+	})
+}
+
+func TestLeadBacksOffAndLogsWhileItsWorkFails(t *testing.T) {
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(2*time.Minute, cancel)
+		calls := 0
+		err := client.Lead(ctx, locks, "a", func(context.Context, int64) error { calls++; return errWork })
+		is(t, "the result", err, context.Canceled)
+		if lines := strings.Count(log.String(), "\n"); calls < 24 || calls > 56 || lines != 6 {
+			t.Errorf("%d calls and %d lines in two minutes", calls, lines)
+		}
+		wrappers.WantRecord(t, log, "level=WARN", "lock=a", errWork.Error())
+	})
+}
+
+func TestLeadSaysWhenItsDeadlineEndsIt(t *testing.T) {
+	idle := func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil }
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		equal(t, "work that ends in time", client.Lead(ctx, locks, "a", nothing), nil)
+		time.AfterFunc(time.Second, cancel)
+		equal(t, "a cancellation before the deadline", client.Lead(ctx, locks, "a", idle), nil)
+		equal(t, "the log", log.String(), "")
+
+		ctx, cancel = context.WithTimeout(t.Context(), 15*time.Second)
+		defer cancel()
+		var candidates sync.WaitGroup
+		for range 2 { // the leader, and its standby
+			candidates.Go(func() { _ = client.Lead(ctx, locks, "a", idle) })
+		}
+		candidates.Wait()
+		equal(t, "the warnings", strings.Count(log.String(), "at the deadline of its context"), 2)
 	})
 }
 
@@ -154,8 +210,8 @@ func TestLeadWhoseWorkReturnsAtTheLoss(t *testing.T) {
 		time.Sleep(2 * shortTTL)
 		cl.Wake()
 		first.result <- nil
-		in.works().result <- errWork
-		equal(t, "the result", in.returns(), errWork)
+		in.works().result <- client.Permanent(errWork)
+		is(t, "the result", in.returns(), errWork)
 	})
 }
 

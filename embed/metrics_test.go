@@ -161,8 +161,11 @@ func (s *scrapes) playLongRun(t *testing.T) {
 func (s *scrapes) playElection(t *testing.T) {
 	locks := testcluster.New(t, 1).Client()
 	groups := prommetrics.NewGroups(locks)
-	wantError(t, "lead", group.NewElection(locks, "shop").Run(t.Context(), func(context.Context, int64) error {
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	wantError(t, "lead", group.NewElection(locks, "shop").Run(ctx, func(context.Context, int64) error {
 		s.scrape(t, "election", groups)
+		leave()
 		return nil
 	}), nil)
 	s.scrape(t, "election", groups)

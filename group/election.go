@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 )
 
@@ -36,9 +37,15 @@ func NewElection(locks client.RaftLockClient, name string, opts ...Option) *Elec
 }
 
 // Run makes this instance a candidate until ctx ends, and calls fn each time it becomes the leader.
-// It behaves like [client.Lead], and returns and logs the same errors. If fn is nil, the instance leads
-// until ctx ends, it resigns, or it loses the lock. After [Election.Resign], Run discards fn's
-// result and queues again. A second concurrent call of Run returns an error.
+// It behaves like [client.Lead], and returns and logs the same errors. So after an error of fn, it releases
+// the lock and queues again, unless the error is marked with [client.Permanent].
+//
+// Unlike with Lead, fn may only start the work. If fn returns nil, or is nil, the instance leads until
+// ctx ends, it resigns, or it loses the lock, and fn's context lasts as long. Run then releases the lock
+// without waiting for that work, so let fn block if the work needs time to stop.
+//
+// After [Election.Resign], Run discards fn's result and queues again. A second concurrent call of Run
+// returns an error.
 func (e *Election) Run(ctx context.Context, fn func(ctx context.Context, token int64) error) error {
 	err := e.bad
 	if err == nil && e.running.Swap(true) {
@@ -63,17 +70,23 @@ func (e *Election) campaign(ctx context.Context, fn func(context.Context, int64)
 	if e.preference != nil {
 		opts = append(opts, client.WithPriority(e.preference.priority))
 	}
-	err := client.Lead(ctx, e.client, e.group, func(held context.Context, token int64) error {
+	var lead callctx.Lead
+	if e.onError != nil {
+		lead.OnError = func(err error) { e.onError("", err) }
+	}
+	err := client.Lead(lead.In(ctx), e.client, e.group, func(held context.Context, token int64) error {
 		e.term.Store(&term{held, resign})
 		defer e.term.Store(nil)
 		if e.preference != nil {
 			defer e.yieldToPreferred(held, resign)()
 		}
-		if fn == nil {
-			<-held.Done()
-			return held.Err()
+		if fn != nil {
+			if err := fn(held, token); err != nil || held.Err() != nil {
+				return err
+			}
 		}
-		return fn(held, token)
+		<-held.Done()
+		return held.Err()
 	}, opts...)
 	return context.Cause(ctx) == e.resigned, err
 }

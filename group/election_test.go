@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
+	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 )
 
 func (f *fixture) candidate(c client.RaftLockClient, id string, fn func(context.Context, int64) error, opts ...Option) (*Election, func()) {
@@ -115,11 +118,63 @@ func TestResignEndsAnElectionInsideTheWork(t *testing.T) {
 	})
 }
 
-func TestRunReturnsWhatTheWorkReturns(t *testing.T) {
+func TestRunReturnsOnlyAPermanentError(t *testing.T) {
 	inCluster(t, func(f *fixture) {
-		e, failed := NewElection(f.Client(), "g"), errors.New("failed")
-		if err := e.Run(f.Context(), func(context.Context, int64) error { return failed }); err != failed || e.IsLeader() {
-			f.Errorf("got %v; it leads: %v", err, e.IsLeader())
+		failed, reported := errors.New("failed"), 0
+		e := NewElection(f.Client(), "g", OnError(func(_ string, err error) {
+			if err == failed {
+				reported++
+			}
+		}))
+		err := e.Run(f.Context(), func(context.Context, int64) error {
+			if reported < 3 {
+				return failed
+			}
+			return client.Permanent(failed)
+		})
+		if !errors.Is(err, failed) || reported != 3 || e.IsLeader() {
+			f.Errorf("got %v after %d reports; it leads: %v", err, reported, e.IsLeader())
+		}
+	})
+}
+
+func TestFunctionThatOnlyStartsItsWorkKeepsTheLead(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		started := make(chan context.Context, 3)
+		start := func(ctx context.Context, _ int64) error { started <- ctx; return nil }
+		a, _ := f.candidate(f.Client(), "a", start)
+		b, _ := f.candidate(f.Client(), "b", start)
+		time.Sleep(time.Minute)
+		work := <-started
+		if !a.IsLeader() || work.Err() != nil || len(started) != 0 {
+			f.Fatalf("a leads: %v; its work: %v; further starts: %d", a.IsLeader(), work.Err(), len(started))
+		}
+		a.Resign()
+		if f.handOver(time.Second, a, b); work.Err() == nil {
+			f.Error("the work goes on after Resign")
+		}
+	})
+}
+
+func TestOnlyACancellationEndsAGroupInSilence(t *testing.T) {
+	calls := map[string]func(context.Context, client.Client) error{
+		"Election": func(ctx context.Context, c client.Client) error { return NewElection(c, "g").Run(ctx, nil) },
+		"Announce": func(ctx context.Context, c client.Client) error { return Announce(ctx, c, "g") },
+		"Spread": func(ctx context.Context, c client.Client) error {
+			return Spread(ctx, c, "g", []string{"x"}, func(ctx context.Context, _ string, _ int64) error { <-ctx.Done(); return nil })
+		},
+	}
+	wrappers.Each(t, func(t *testing.T, locks client.Client, log *testlog.Buffer) {
+		for name, call := range calls {
+			for cancelAfter, want := range map[time.Duration]int{time.Second: 0, time.Minute: 1} {
+				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+				time.AfterFunc(cancelAfter, cancel)
+				_ = call(ctx, locks)
+				if got := log.String(); strings.Count(got, "\n") != want || strings.Count(got, "at the deadline") != want {
+					t.Errorf("%s, cancelled after %v, logs %q", name, cancelAfter, got)
+				}
+				log.Drain()
+			}
 		}
 	})
 }

@@ -22,10 +22,13 @@ func ExampleNewElection() {
 	election := group.NewElection(node.Client(), "billing",
 		group.WithID("web-1"), group.WithMetadata(map[string]string{"address": "web-1:8080"}))
 
-	err = election.Run(context.Background(), func(ctx context.Context, token int64) error {
+	ctx, shutDown := context.WithCancel(context.Background())
+	defer shutDown()
+	err = election.Run(ctx, func(ctx context.Context, token int64) error {
 		leader, err := election.Leader(ctx)
 		fmt.Println(election.IsLeader(), leader.ID, leader.Metadata["address"])
-		return err // a real leader works until ctx is cancelled
+		shutDown() // a real instance leads until it gets a signal
+		return err
 	})
 	fmt.Println("error:", err)
 	// Output:

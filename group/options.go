@@ -2,6 +2,7 @@ package group
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -46,7 +47,8 @@ func WithMetadata(metadata map[string]string) Option {
 func WithTTL(ttl time.Duration) Option { return func(p *participant) { p.ttl = ttl } }
 
 // OnError sets a function that [Announce] and [Spread] call for each failure that does not make
-// them return. item is empty if the failure does not concern one item. report may be called
+// them return, and [Election.Run] for each such error of its function.
+// item is empty if the failure does not concern one item. report may be called
 // concurrently, and the failed operation is not retried until it returns. By default, up to ten
 // warnings a minute are logged.
 func OnError(report func(item string, err error)) Option {
@@ -193,7 +195,13 @@ func (p *participant) report(item string, err error) {
 		p.onError(item, err)
 		return
 	}
-	p.warnings.Warn(p.logs.Logger(), p.clock.Now(), "group work failed", "group", p.group, "item", item, "error", err)
+	const message = "group work failed"
+	isOutage := item == "" && (errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrLeaderUnavailable) || errors.Is(err, client.ErrTimeout))
+	if isOutage {
+		p.logs.WarnOfOutage(context.Background(), message, "group", p.group, "item", item, "error", err)
+		return
+	}
+	p.warnings.Warn(p.logs.Logger(), p.clock.Now(), message, "group", p.group, "item", item, "error", err)
 }
 
 // isPermanent reports whether the same call would fail in the same way again.

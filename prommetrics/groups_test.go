@@ -44,7 +44,10 @@ func TestElectionShowsWhetherItHasALeader(t *testing.T) {
 				t.Errorf("got %v, want %v", got, want)
 			}
 		}
-		err := group.NewElection(locks, "shop").Run(t.Context(), func(context.Context, int64) error {
+		ctx, leave := context.WithCancel(t.Context())
+		defer leave()
+		err := group.NewElection(locks, "shop").Run(ctx, func(context.Context, int64) error {
+			defer leave()
 			check(map[string]float64{"raftlock_election_has_leader": 1}) // and no series of items
 			return nil
 		})

@@ -3,6 +3,8 @@ package schedule
 import (
 	"errors"
 	"fmt"
+
+	"github.com/raftlock/raftlock/client"
 )
 
 var (
@@ -27,35 +29,14 @@ var (
 )
 
 // Permanent marks an error as not retryable. If a job's function returns the result, or an error
-// that wraps it, that due time is not retried. Later due times run as usual. Permanent(nil) returns
-// nil.
-func Permanent(err error) error {
-	if err == nil {
-		return nil
-	}
-	return permanentError{err}
-}
+// that wraps it, that due time is not retried. Later due times run as usual. It is the same marker as
+// [client.Permanent]. Permanent(nil) returns nil.
+func Permanent(err error) error { return client.Permanent(err) }
 
-type permanentError struct{ error }
-
-func (e permanentError) Unwrap() error    { return e.error }
-func (permanentError) RaftlockPermanent() {}
-
-// markedPermanent also matches an error of package fence, which imports no other package of raftlock.
-type markedPermanent interface {
-	error
-	RaftlockPermanent()
-}
-
-func isMarkedPermanent(err error) bool {
-	_, marked := find[markedPermanent](err)
-	return marked
-}
-
-// find is errors.AsType for an error of the work. That may be a typed nil, whose Unwrap panics.
-func find[E error](err error) (_ E, found bool) {
+// isGivenUp outlives an error of the work that is a typed nil, whose Unwrap panics.
+func isGivenUp(err error) bool {
 	defer func() { _ = recover() }()
-	return errors.AsType[E](err)
+	return errors.Is(err, ErrGivenUp)
 }
 
 // PanicError is the error of a run that has panicked, or has called runtime.Goexit.

@@ -33,6 +33,7 @@ type group struct {
 	looks, runs, watches slots
 	newcomers            slots            // see queueAsNew
 	warnings             loglimit.Limiter // after an outage, all jobs have skipped something
+	failures             loglimit.Limiter // in an outage of their database, all runs fail
 
 	mu      sync.Mutex
 	jobs    map[string][]chan<- struct{} // by name

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
@@ -46,7 +47,7 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 // It returns earlier only on a permanent error: [client.ErrInvalidArgument], for example for an
 // invalid expression, [client.ErrInvalidTTL], [client.ErrPermissionDenied],
 // [client.ErrClusterReplaced] or [client.ErrClientClosed]. It also logs that error, even with [OnError],
-// because go drops the result.
+// because go drops the result. For the same reason, it logs a warning if it ends at the deadline of ctx.
 func Run(ctx context.Context, c client.RaftLockClient, name, expression string, fn Func, opts ...Option) error {
 	owned.Strings(&name, &expression)
 	opts = append([]Option{WithDrain(callctx.DrainOf(ctx))}, opts...)
@@ -154,7 +155,7 @@ func (j *job) validate() error {
 	// With a context that has ended, Lead only checks its arguments.
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := client.Lead(ended, j.client, j.name, func(context.Context, int64) error { return nil }, j.hold...); !errors.Is(err, context.Canceled) {
+	if err := client.Lead(callctx.Lead{ForJob: true}.In(ended), j.client, j.name, func(context.Context, int64) error { return nil }, j.hold...); !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
@@ -320,17 +321,19 @@ func (j *job) report(due time.Time, err error) {
 		j.onError(due, err)
 		return
 	}
-	switch log := j.log.Logger(); {
+	log, now, attrs := j.log.Logger(), j.clock.Now(), []any{"job", j.name, "due", due, "error", err}
+	const failed = "a run of a scheduled job has failed"
+	switch p, _ := failure.Find[*PanicError](err); {
+	case p != nil:
+		log.Warn(failed, append(attrs, "stack", string(p.Stack))...)
+	case isGivenUp(err): // no retry will tell of it again
+		log.Warn(failed, attrs...)
 	case !due.IsZero():
-		attrs := []any{"job", j.name, "due", due, "error", err}
-		if p, _ := find[*PanicError](err); p != nil {
-			attrs = append(attrs, "stack", string(p.Stack))
-		}
-		log.Warn("a run of a scheduled job has failed", attrs...)
+		j.group.failures.Warn(log, now, failed, attrs...)
 	case errors.Is(err, ErrClock):
-		log.Warn("clock skew delays a scheduled job", "job", j.name, "error", err)
+		j.group.warnings.Warn(log, now, "clock skew delays a scheduled job", "job", j.name, "error", err)
 	default:
-		log.Warn("cannot read or write the record of a scheduled job; retrying", "job", j.name, "error", err)
+		j.log.WarnOfOutage(context.Background(), "cannot read or write the record of a scheduled job; retrying", "job", j.name, "error", err)
 	}
 }
 

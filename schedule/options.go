@@ -80,7 +80,8 @@ func WithLocation(location *time.Location) Option {
 // report is also called, with a zero due time, for [ErrClock], and if the job record cannot be read
 // or written. Run then retries.
 //
-// By default, errors are logged as warnings, with the stack for a panic.
+// By default, errors are logged as warnings. The jobs of one client log at most ten failed runs a minute, and
+// three lines about an outage of the cluster. A panic, with its stack, and ErrGivenUp are always logged.
 func OnError(report func(due time.Time, err error)) Option {
 	return func(o *options) { o.onError = report }
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
@@ -135,7 +136,7 @@ func (p planner) finish(r jobrecord.Record, o outcome, now time.Time) jobrecord.
 	case o.err == nil:
 		r.SucceededAt, r.TookMillis = now, o.took.Milliseconds()
 		return p.settle(r, now)
-	case isMarkedPermanent(o.err) || p.maxAttempts > 0 && earlier+1 >= p.maxAttempts:
+	case failure.IsMarkedPermanent(o.err) || p.maxAttempts > 0 && earlier+1 >= p.maxAttempts:
 		r.State, r.FailedAt, r.Error, r.GaveUp, r.Owed = jobrecord.Done, now, o.text(), r.Due, time.Time{}
 		r.History = running.End(jobrecord.ResultGivenUp, o.took, o.text())
 	case o.err != errInterrupted:

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/loglimit"
 )
 
 // Log finds the logger for a long-running call, such as a scheduled job, behind any wrapper.
@@ -36,21 +38,44 @@ func Reached(call context.Context, client any) {
 }
 
 // Logger never returns nil.
-func (l *Log) Logger() *slog.Logger {
+func (l *Log) Logger() *slog.Logger { return Logger(l.client, l.reachedClient()) }
+
+func (l *Log) reachedClient() any {
 	if reached := l.reached.Load(); reached != nil {
-		return Logger(l.client, *reached)
+		return *reached
 	}
-	return Logger(l.client, nil)
+	return nil
 }
 
-// TellStop logs the error that ends the call early, because a go statement drops its result, and returns it.
-// closed is the error of a closed client. That is a shutdown, too, unless the call has only just begun.
+// TellStop logs why a call has ended, because a go statement drops its result, and returns err. Only a shutdown is
+// silent: a cancellation, or closed, the error of a closed client, unless the call has only just begun.
 func (l *Log) TellStop(ctx context.Context, kind, name string, err, closed error) error {
 	isShutdown := ctx.Err() != nil || errors.Is(err, closed) && time.Since(l.begun) > time.Second
-	if err != nil && !isShutdown {
+	switch {
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		l.Logger().WarnContext(ctx, "the "+kind+" has ended on this instance at the deadline of its context; to keep it running, pass a context without one", kind, name)
+	case err != nil && !isShutdown:
 		l.Logger().ErrorContext(ctx, "this instance cannot run the "+kind+"; fix the error and restart it", kind, name, "error", err)
 	}
 	return err
+}
+
+// OutageLogging is a client of this module. All its calls meet the same outage, so they share a limit for those warnings.
+type OutageLogging interface{ OutageLog() *loglimit.Limiter }
+
+// WarnOfOutage logs that a call goes on although the cluster does not serve it. The arguments are those of Logger.
+func WarnOfOutage(ctx context.Context, client, reached any, message string, args ...any) {
+	logger := Logger(client, reached)
+	if c, ok := reached.(OutageLogging); ok {
+		c.OutageLog().WarnRarely(ctx, logger, Clock(reached).Now(), message, args...)
+		return
+	}
+	logger.WarnContext(ctx, message, args...)
+}
+
+// WarnOfOutage is the function of that name, for this call.
+func (l *Log) WarnOfOutage(ctx context.Context, message string, args ...any) {
+	WarnOfOutage(ctx, l.client, l.reachedClient(), message, args...)
 }
 
 // WantsHolder reports whether TellHolder would write a record.

@@ -140,8 +140,10 @@
 //
 //   - One instance at a time runs fn. An election shorter than a quarter of the TTL does not interrupt it.
 //     Tests: ● TestLeadersTakeTurns.
-//   - When fn returns or panics, Lead releases the lock. The caller gets the error or panic. Tests:
-//     TestLeadReturnsWhatItsWorkReturns, TestLeadWhoseWorkPanics.
+//   - When fn returns or panics, Lead releases the lock. The caller gets nil, a permanent error, or the panic. Tests:
+//     TestLeadReturnsNilOrAPermanentError, TestLeadWhoseWorkPanics.
+//   - After any other error of fn, Lead backs off and queues again. Tests: TestLeadLetsAnotherGoFirstAfterAnError,
+//     TestLeadBacksOffAndLogsWhileItsWorkFails.
 //   - If the lock is lost, Lead waits for fn to return, discards its result, and queues again. Tests:
 //     TestLeadAfterALoss, TestLeadWhoseWorkReturnsAtTheLoss, TestLeadWhoseWorkIgnoresItsContext.
 //   - When ctx ends, Lead keeps the lock until fn has returned. Then it returns. Tests:

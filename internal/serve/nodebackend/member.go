@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
@@ -63,6 +64,7 @@ type Member struct {
 	acquires    acquires
 	withdrawals withdrawal.Tracker
 	releases    callctx.Releases
+	outageLog   loglimit.Limiter
 	reporter    *diagnostics.Reporter
 	lastLeft    atomic.Pointer[time.Time] // see noteLeft
 

@@ -21,11 +21,17 @@ func TestExpressionsAsPeopleWriteThem(t *testing.T) {
 		{"0 0 * april,Jul Monday-friday", "0 0 * 4,7 1-5", ""}, {"0 0 * * FRIL", "0 0 * * 5#L", ""}, {"0 0 */1 * MON", "0 0 * * 1", ""},
 		{"\ufeff'0 2 * * *'\r\n", "0 2 * * *", ""}, {`"CRON_TZ=Asia/Tokyo 0 11 * * *"`, "0 2 * * *", ""}, {`TZ="Asia/Tokyo" @daily`, "0 15 * * *", ""},
 		{"0 15 2 * * *", "15 2 * * *", ""}, {"0 0 9 ? * Monday", "0 9 * * 1", ""}, {"*/20 * * * * ?", "@every 20s", ""}, {"TZ=Asia/Tokyo 0 0 11 * * *", "0 2 * * *", ""},
+		{"0 9 ? * 0-4", "0 9 * * SUN-THU", ""}, {"0 9 ? * FRI#3", "0 9 * * 5#3", ""}, {"0 9 ? * */2", "0 9 * * 0,2,4,6", ""}, {"0 0 9 1 * ?", "0 9 1 * *", ""},
+		{"0 0 9 * * 1-5", "0 9 * * MON-FRI", ""}, {"0 9 * * 1,5,", "0 9 * * MON,FRI", ""}, {"0 */90 * * * *", "0 * * * *", "@every"},
 		{"0 12 * ? *", "0 12 * * *", ""}, {"5 ? * * *", "5 * * * *", ""},
 		{"0 0 1-7 * */7", "0 0 1-7 * 0", "Debian"}, {"0 0 */10 * 1", "0 0 1,11,21,31 * 1", "Debian"},
 		{"0 8 * * 1/2", "0 8 * * 1,3,5,0", "Sunday"}, {"*/90 * * * *", "0 * * * *", "@every"},
 	} {
-		got, err := Next(c.text, epoch, 50)
+		var opts []Option
+		if _, rest, _ := cutZone(unquote(c.text)); len(strings.Fields(rest)) == allFields {
+			opts = append(opts, WithSeconds())
+		}
+		got, err := Next(c.text, epoch, 50, opts...)
 		want, _ := Next(c.means, epoch, 50)
 		if err != nil || !slices.EqualFunc(got, want, time.Time.Equal) {
 			t.Errorf("%q does not mean %q; error %v", c.text, c.means, err)

@@ -25,7 +25,7 @@
 // The five fields are minute, hour, day of month, month and day of week. If both day fields are
 // restricted, a day that matches either is due. Quotes around an expression are ignored.
 //
-//	0 15 2 * * *           of six fields, the first is the second, as in robfig/cron
+//	0 15 2 * * *           only with WithSeconds: of six fields, the first is the second
 //	0 9 * January Monday   names may be full or abbreviated
 //	0 0 * * THU-TUE/2      a range may wrap around
 //	0 18 L * *             the last day of the month
@@ -37,8 +37,11 @@
 //	@daily                 the start of that period; also @hourly, @weekly, @monthly and @yearly
 //	@every 5m              multiples of that interval since 1970 UTC
 //
-// There is no field for years. An expression that ends in one is refused, as are Amazon EventBridge's, which
-// have a year in place of seconds. But six fields that end in * and are valid with seconds first are read that way.
+// Whatever may have been meant in another way is refused, with the likely cause:
+//
+//	0 9 * * 1, 5           a space beside a comma
+//	0 2 * * * *            six fields without WithSeconds; the last may be a year, for which there is no field
+//	0 9 ? * 2-6            weekday numbers beside a ?, because Quartz counts Sunday as 1; write MON-FRI
 //
 // See also [WithLocation] and [Warnings].
 //

@@ -33,8 +33,8 @@ type expression struct {
 }
 
 // Next returns the next n due times of an expression after the given time, in the expression's time
-// zone. n must be between 1 and 10 000. All options except [WithLocation] are ignored. For invalid
-// input, the error wraps [client.ErrInvalidArgument].
+// zone. n must be between 1 and 10 000. All options except [WithLocation] and [WithSeconds] are
+// ignored. For invalid input, the error wraps [client.ErrInvalidArgument].
 func Next(expression string, after time.Time, n int, opts ...Option) ([]time.Time, error) {
 	e, err := optionsOf(opts).parse(expression)
 	if err != nil {
@@ -60,8 +60,10 @@ func Next(expression string, after time.Time, n int, opts ...Option) ([]time.Tim
 //   - With two restricted day fields, one of them with */, as in "0 8 */2 * MON", a day that matches
 //     either field is due. Debian's cron requires both.
 func Warnings(expression string) []string {
-	if e, err := optionsOf(nil).parse(expression); err == nil {
-		return e.warnings
+	for _, opts := range [][]Option{nil, {WithSeconds()}} {
+		if e, err := optionsOf(opts).parse(expression); err == nil {
+			return e.warnings
+		}
 	}
 	return nil
 }
@@ -76,7 +78,7 @@ func (o options) parse(text string) (e *expression, err error) {
 	case zone != nil && o.hasLocation && zone.String() != o.location.String():
 		err = fmt.Errorf("its time zone is %s, but the option says %s; give only one", zone, o.location)
 	default:
-		e, err = parseExpression(unquote(rest), cmp.Or(zone, o.location))
+		e, err = parseExpression(unquote(rest), cmp.Or(zone, o.location), o.seconds)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: expression %q: %w", client.ErrInvalidArgument, text, err)
@@ -84,7 +86,7 @@ func (o options) parse(text string) (e *expression, err error) {
 	return e, nil
 }
 
-func parseExpression(text string, location *time.Location) (*expression, error) {
+func parseExpression(text string, location *time.Location, seconds bool) (*expression, error) {
 	words := strings.Fields(text)
 	text = strings.Join(words, " ")
 	e := &expression{text: jobrecord.Text(text + " (" + location.String() + ")"), location: location}
@@ -96,16 +98,14 @@ func parseExpression(text string, location *time.Location) (*expression, error) 
 		e.every = int64(d / time.Second)
 		return e, nil
 	}
-	if hasYear(words) {
-		return nil, errors.New("it seems to end in a year, which is not supported: remove the year; of six fields, the first is the second")
-	}
-	if len(words) == crontabFields {
-		words = slices.Insert(words, second, "0")
-	}
-	parser := cron.MustNewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom | cron.Extended).WithMaxSearchYears(searchYears)
 	if strings.Contains(text, "TZ=") {
 		return nil, errors.New("give the time zone once, before the fields")
 	}
+	words, err := fieldsOf(words, seconds)
+	if err != nil {
+		return nil, err
+	}
+	parser := cron.MustNewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom | cron.Extended).WithMaxSearchYears(searchYears)
 	var plain []string
 	plain, e.warnings = translate(words)
 	parsed, err := parser.Parse(strings.Join(plain, " "))
@@ -121,17 +121,6 @@ func parseExpression(text string, location *time.Location) (*expression, error) 
 	return e, nil
 }
 
-// hasYear recognizes the expressions of Quartz and of Amazon EventBridge. The latter have six fields and no
-// seconds, so the question mark that one of their day fields must have stands at our hour or month.
-func hasYear(words []string) bool {
-	if len(words) != allFields {
-		return len(words) == allFields+1
-	}
-	return words[hour] == "?" || words[month] == "?" || year.MatchString(words[dayOfWeek])
-}
-
-var year = regexp.MustCompile(`\d{4}`)
-
 // rangeFromAny finds a slip such as *-30 for */30. The parser ignores what follows the dash.
 var rangeFromAny = regexp.MustCompile(`[*?]-`)
 
@@ -142,7 +131,7 @@ func isEmptyList(field string) bool { return strings.Trim(field, ",") == "" }
 func nameField(parser cron.Parser, words, plain []string, err error) error {
 	names := []string{"second", "minute", "hour", "day of month", "month", "day of week"}
 	if len(words) != len(names) {
-		return fmt.Errorf("give five fields (%s), six with the second first, or a word such as @daily", strings.Join(names[1:], ", "))
+		return errFieldCount
 	}
 	for i, name := range names {
 		if isEmptyList(words[i]) {

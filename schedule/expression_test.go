@@ -56,7 +56,7 @@ func TestNewestAgreesWithNext(t *testing.T) {
 
 func TestBadExpressionNamesItsField(t *testing.T) {
 	for text, want := range map[string]string{
-		"60 * * * *": "the minute", "*/0 * * * *": "the minute", ", * * * *": "the minute", "0 24 * * *": "the hour", "0 0 32 * *": "the day of month",
+		"60 * * * *": "the minute", "*/0 * * * *": "the minute", "* * * * ,": "comma", "0 24 * * *": "the hour", "0 0 32 * *": "the day of month",
 		"0 0 30 2 *": "the day of month", "0 0 1 13 *": "the month", "0 0 * * x": "the day of week",
 		"0 0 * * Tues": `"Tues" is wrong: give *, 0 to 7, SUN to SAT`, "H * * * *": "0 to 59", "0 9–17 * * *": `"9\u201317"`,
 		"*-30 * * * *": "the minute", "0 1,*-5/2 * * *": "the hour", "0 0 ?-3 * *": "the day of month",
@@ -64,7 +64,7 @@ func TestBadExpressionNamesItsField(t *testing.T) {
 		"60 * * * * *": "the second", "0 2 * * * 2027": "year", "0 2 1 1 * 2027/2": "year", "0 0 2 * * ? *": "year", "0 12 * * ? *": "year", "0 8 ? * 2-6 *": "year",
 		"@every 0s": "interval", "@every 1.5s": "interval", "TZ=UTC @daily": "time zone",
 	} {
-		if _, err := parseExpression(text, time.UTC); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parseExpression(text, time.UTC, len(strings.Fields(text)) == allFields); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
@@ -76,7 +76,7 @@ func mustParse(t *testing.T, text, zone string) *expression {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e, err := parseExpression(text, location)
+	e, err := parseExpression(text, location, len(strings.Fields(text)) == allFields)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ import (
 type Func func(ctx context.Context, due time.Time, token int64) error
 
 // Run calls fn at the times of a cron expression, on one of the instances that call Run with
-// this name. The expression has five or six fields, or is a word such as "@hourly" or "@every 5m".
+// this name. The expression has five fields, or six [WithSeconds], or is a word such as "@hourly" or "@every 5m".
 //
 //   - A new job does not run before its first due time.
 //   - After downtime or a long run, the most recent missed due time runs once; see [WithCatchUp].

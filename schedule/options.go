@@ -18,6 +18,7 @@ type options struct {
 	hold      []client.HoldOption
 
 	hasLocation bool // WithLocation was given
+	seconds     bool
 	drain       time.Duration
 	maxAttempts int
 }
@@ -73,6 +74,11 @@ func WithCatchUp(which CatchUp) Option { return func(o *options) { o.catchUp = w
 func WithLocation(location *time.Location) Option {
 	return func(o *options) { o.location, o.hasLocation = location, true }
 }
+
+// WithSeconds says that the expression has six fields, of which the first is the second, as with the option of
+// that name in robfig/cron. Without it, six fields are refused, because the sixth may also be a year, or a slip.
+// Words such as "@hourly" and "@every 20s" work either way.
+func WithSeconds() Option { return func(o *options) { o.seconds = true } }
 
 // OnError sets a function that [Run] calls whenever a run on this instance fails or loses its lock.
 // A panic is reported as a [*PanicError]. Run waits for report to return.

@@ -13,7 +13,7 @@ func cronCommand() *cobra.Command {
 		Short: "Run a command on a schedule, on one of several machines",
 		Long: `Runs COMMAND on a schedule. Keep the same command line running on several machines: at
 each due time, one of them runs COMMAND. EXPRESSION has the five fields of a crontab, six
-with the second first, or is a shorthand such as "@hourly" or "@every 5m". A new job waits
+with --seconds, or is a shorthand such as "@hourly" or "@every 5m". A new job waits
 for its first due time. This command requires Linux.
 
 COMMAND runs under the lock NAME, as in raftlock lock, with the due time in RAFTLOCK_DUE

@@ -175,7 +175,7 @@ func historyRows(attempts []jobrecord.Attempt) [][]string {
 }
 
 func jobNextCommand() *cobra.Command {
-	var zone lockrun.Zone
+	var reading lockrun.ExpressionFlags
 	var count int
 	cmd := &cobra.Command{
 		Use:     "next EXPRESSION",
@@ -184,7 +184,7 @@ func jobNextCommand() *cobra.Command {
 		Example: `  raftlock job next "0 9 * * MON#1" --time-zone Europe/Berlin`,
 		Args:    flags.Exactly("EXPRESSION"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts, err := zone.Options(cmd, args[0])
+			opts, err := reading.Options(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -199,7 +199,7 @@ func jobNextCommand() *cobra.Command {
 			return view.Table(cmd.OutOrStdout(), rows)
 		},
 	}
-	zone.Register(cmd)
+	reading.Register(cmd)
 	cmd.Flags().IntVar(&count, "count", 5, "the `number` of times to show")
 	return cmd
 }

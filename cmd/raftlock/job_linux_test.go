@@ -47,6 +47,8 @@ func TestJobNextNeedsNoCluster(t *testing.T) {
 		t.Errorf("it prints\n%s", out)
 	}
 	wantRun(t, 0, "Debian", "job", "next", "0 0 1-7 * */7")
+	wantRun(t, 64, "--seconds", "job", "next", "30 2 * * * *")
+	wantRun(t, 0, ":02:30Z", "job", "next", "30 2 * * * *", "--seconds")
 	wantRun(t, 64, "the hour", "job", "next", "0 25 * * *")
 	wantRun(t, 64, "count", "job", "next", "@daily", "--count", "0")
 }

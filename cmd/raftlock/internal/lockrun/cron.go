@@ -24,7 +24,7 @@ import (
 type Cron struct {
 	Lock
 	expression, catchUp string
-	zone                Zone
+	reading             ExpressionFlags
 	maxHold, drain      time.Duration
 	maxAttempts         int
 	permanent           []int      // exit codes
@@ -34,7 +34,7 @@ type Cron struct {
 // Register adds the flags of cron to cmd.
 func (c *Cron) Register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	c.zone.Register(cmd)
+	c.reading.Register(cmd)
 	f.DurationVar(&c.drain, "drain", callctx.DefaultDrain, "how long a running COMMAND may continue after a shutdown signal")
 	f.IntVar(&c.maxAttempts, "max-attempts", 0, "give up on a due time after this `number` of failed or interrupted runs; default: no limit")
 	f.IntSliceVar(&c.permanent, "permanent-exit-code", nil, "give up on a due time if COMMAND exits with this `code`; repeatable")
@@ -54,7 +54,7 @@ func (c *Cron) Arguments(cmd *cobra.Command, args []string) error {
 
 // Run runs the program at its due times, until a signal comes.
 func (c *Cron) Run(cmd *cobra.Command, _ []string) error {
-	opts, err := c.zone.Options(cmd, c.expression)
+	opts, err := c.reading.Options(cmd, c.expression)
 	catchUp, known := map[string]schedule.CatchUp{"newest": schedule.Newest, "all": schedule.All, "none": schedule.None}[c.catchUp]
 	switch {
 	case err != nil:

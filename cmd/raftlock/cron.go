@@ -17,8 +17,8 @@ with --seconds, or is a shorthand such as "@hourly" or "@every 5m". A new job wa
 for its first due time. This command requires Linux.
 
 COMMAND runs under the lock NAME, as in raftlock lock, with the due time in RAFTLOCK_DUE
-(RFC 3339). If it exits with a code other than 0, or leaves processes running beyond
---linger, it is retried until the next run is due.
+(RFC 3339). If it exits with a code other than 0, it is retried until the next run is due.
+If it exits with 0, but leaves processes running beyond --linger, the run fails without a retry.
 Use --max-attempts or --permanent-exit-code to give up sooner. COMMAND can run twice for
 one due time: if its machine dies, another machine repeats the run. Use raftlock job
 to trigger, pause or resume the job.

@@ -64,8 +64,8 @@
 // the lock is not renewed, also if you kill raftlock or suspend it with Ctrl-Z.
 //
 // `task &`, nohup and `tee >(xz)` leave processes running, which raftlock terminates after --linger. lock still
-// exits with your command's code, but once and cron count the run as failed. If that work matters, raise
-// --linger, or wait for its process ID in the script. Otherwise, end it in the script. A plain wait does not
+// exits with your command's code, but once and cron report a failure. They do not repeat the command. If that work
+// matters, raise --linger, or wait for its process ID in the script. Otherwise, end it in the script. A plain wait does not
 // cover >(…) inside a pipeline, and hangs after `exec > >(…)`.
 //
 // raftlock terminates those processes immediately if it loses the lock, or if it gets SIGHUP, SIGINT, SIGQUIT

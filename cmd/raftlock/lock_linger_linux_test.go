@@ -86,14 +86,17 @@ func TestLingerWarnsAfterAHandledSignal(t *testing.T) {
 	wantInOutput(t, p.err.String(), "warning: terminated")
 }
 
-func TestJobWhoseWorkWasTerminatedIsNotDone(t *testing.T) {
+func TestJobThatLeavesAProcessBehindFailsWithoutARepeat(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	p := f.raftlock("once", "a", "--every=1h", "--linger=100ms", "--", "sh", "-c", "sleep 600 &")
-	if code := p.run(); code != exit.Failed || f.ends("once a --every 1h -- echo again", 0, "") != "again\n" {
+	if code := p.run(); code != exit.Failed || f.ends("once a --every 1h -- echo again", 0, "") != "" {
 		t.Errorf("exit code %d: %s", code, &p.err)
 	}
-	wantInOutput(t, p.err.String(), "does not count as done")
+	wantInOutput(t, p.err.String(), "were terminated, but the job counts as done")
+	if p = f.raftlock("once", "b", "--every=1h", "--linger=100ms", "--", "sh", "-c", "sleep 600 & exit 3"); p.run() != 3 || f.ends("once b --every 1h -- echo again", 0, "") != "again\n" {
+		t.Errorf("a command that has failed counts as done: %s", &p.err)
+	}
 
 	p = f.cron(filepath.Join(t.TempDir(), "runs"), "sleep 600 &", "--linger=100ms")
 	f.prints("jobs", "processes that the command left running")
@@ -101,6 +104,7 @@ func TestJobWhoseWorkWasTerminatedIsNotDone(t *testing.T) {
 	if p.end(); strings.Contains(f.ends("jobs --json", 0, ""), `"last_success"`) {
 		t.Errorf("cron has recorded a success: %s", &p.err)
 	}
+	wantInOutput(t, p.err.String(), "the due time was given up")
 }
 
 func TestLingerEndsWithTheLock(t *testing.T) {

@@ -22,14 +22,14 @@ tenth allows for the jitter of timers. The period must be longer than the job, o
 waiting machine may repeat it. A changed --every applies from the next run on. To run the
 job again sooner, use: raftlock release NAME:done --force
 
-A run succeeds if COMMAND exits with 0, the processes that it left running finish within
---linger, and raftlock gets no signal to terminate before that. COMMAND runs at least once,
-not exactly once: if its machine dies before the success is recorded, it runs again.
+The job is done if COMMAND exits with 0, and raftlock gets no signal to terminate before the
+processes that it left running have ended. They are terminated after --linger. COMMAND runs at
+least once, not exactly once: if its machine dies before the success is recorded, it runs again.
 
 COMMAND runs under the lock NAME. The exit codes are those of raftlock lock, except:
 
   0    the job is done, here or on another machine
-  1    also: processes that COMMAND left running were terminated, so the job is not done
+  1    also: processes that COMMAND left running were terminated; the job counts as done
   75   not run: another machine is running it (--try), or --wait has expired`,
 		Example: `  raftlock once nightly-report --every 24h -- /opt/report.sh`,
 		Args:    o.Arguments,

@@ -136,8 +136,8 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 		return schedule.Permanent(errors.New(result.State.String()))
 	case !result.State.Success():
 		return s.withInterrupt(result, errors.New(result.State.String()))
-	case result.CutShort != "":
-		return errCutShort
+	case result.CutShort != "": // a repeat would do the command's work again, and end in the same way
+		return schedule.Permanent(errCutShort)
 	}
 	return nil
 }

@@ -133,8 +133,8 @@ func (o *Once) outlastOutage(ctx context.Context, call func(period time.Duration
 }
 
 // runTurn runs the command, and has its success recorded. A command that was told to end
-// may exit with 0 although it has stopped halfway. That is no success, and neither is a run
-// whose leftover processes were terminated.
+// may exit with 0 although it has stopped halfway. That is no success. A run whose leftover processes were
+// terminated fails, but counts as done: a repeat would do the command's work again, and end in the same way.
 func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error, giveUp func()) error {
 	result, err := o.supervise(s, t)
 	// During an outage, Once tries to record until the hold expires. A signal ends that
@@ -144,10 +144,10 @@ func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	signal.Stop(told) // now it has every signal that has come
 	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
 	lost := grantIsOver(t.Err()) // if the hold has only expired, that was after the command's end
-	if exited && !lost && len(told) == 0 && result.CutShort == "" {
+	if exited && !lost && len(told) == 0 {
 		t.result <- nil
 		defer context.AfterFunc(later, giveUp)()
-		return s.withInterrupt(result, o.succeeded(s.witness, <-finished))
+		return s.withInterrupt(result, o.succeeded(s.witness, result, <-finished))
 	}
 	t.result <- errNotDone
 	<-finished
@@ -158,8 +158,6 @@ func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	switch {
 	case result.Reason == supervise.ByItself && (lost || s.witness.takenAway()):
 		end = exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command finished: the job does not count as done", o.what()))
-	case exited && len(told) == 0:
-		end = exit.New(exit.Failed, fmt.Errorf("%w: the job %s does not count as done", errCutShort, o.name))
 	case exited:
 		sig := <-told
 		end = exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("the command received a signal (%v): the job %s does not count as done", sig, o.name))
@@ -169,7 +167,7 @@ func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 
 // succeeded is the end of a job whose command has succeeded. unrecorded is the error of Once.
 // A lock that was forced after its last renewal shows only at the release, after the record.
-func (o *Once) succeeded(w *witness, unrecorded error) error {
+func (o *Once) succeeded(w *witness, result supervise.Result, unrecorded error) error {
 	counts := ", but the job counts as done"
 	if unrecorded != nil {
 		const outcome = "succeeded, but that could not be recorded, so it may run again: "
@@ -179,6 +177,9 @@ func (o *Once) succeeded(w *witness, unrecorded error) error {
 	}
 	if w.takenAway() {
 		return exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before its release: another client may have held it in the meantime%s", o.what(), counts))
+	}
+	if result.CutShort != "" {
+		return exit.New(exit.Failed, fmt.Errorf("%w%s", errCutShort, counts))
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func TestReleasedJobWithSecondsGoesOn(t *testing.T) {
 			sleepTo(61 * time.Minute)
 			_, err := f.Client().Acquire(f.Context(), &client.AcquireRequest{LockID: jobrecord.NewLock("report"), ClientID: "release", TTL: time.Hour, Metadata: metadata})
 			f.must(err)
-			f.start(f.Client(), "30 */20 * * * *", nil, WithCatchUp(All))
+			f.start(f.Client(), "30 */20 * * * *", nil, WithCatchUp(All), WithSeconds())
 			sleepTo(81 * time.Minute)
 			if got := f.dueTimes(time.TimeOnly); got != "00:40:30 01:00:30 01:20:30" {
 				f.Errorf("the runs are %s", got)

@@ -98,4 +98,4 @@ func TestProgramSurvivesARolloutAndATakeover(t *testing.T) {
 	}
 }
 
-var errDone = errors.New("the work has run")
+var errDone = client.Permanent(errors.New("the work has run"))

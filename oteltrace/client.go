@@ -78,6 +78,11 @@ func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 	if req == nil {
 		return t.Client.Acquire(ctx, req)
 	}
+	isRecord := strings.HasSuffix(req.LockID, input.DoneSuffix)
+	hasParent := trace.SpanContextFromContext(ctx).IsValid()
+	if !hasParent && (isRecord || clientenv.IsBackground(ctx)) { // each of its spans would be a trace of its own
+		return t.Client.Acquire(ctx, req)
+	}
 	names := trace.WithAttributes(lockKey.String(strings.Clone(req.LockID)), clientKey.String(strings.Clone(req.ClientID)))
 	waiting, wait := t.tracer.Start(ctx, "raftlock.wait", names, trace.WithSpanKind(trace.SpanKindClient))
 	res, err := t.Client.Acquire(inject(waiting), req)
@@ -89,7 +94,7 @@ func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 	token := tokenKey.Int64(res.Lock.Version)
 	wait.SetAttributes(token)
 	wait.End()
-	if strings.HasSuffix(req.LockID, input.DoneSuffix) { // it is meant to expire
+	if isRecord { // it is meant to expire
 		return res, nil
 	}
 	t.begin(ctx, res.Lock, max(req.TTL, res.Remaining), names, trace.WithAttributes(token))

@@ -3,7 +3,10 @@ package oteltrace_test
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,10 +15,12 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/group"
 	"github.com/raftlock/raftlock/internal/testutil/reused"
 	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/metrics"
 	"github.com/raftlock/raftlock/oteltrace"
+	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -239,6 +244,34 @@ func TestLostLockIsCountedBehindAnyWrapper(t *testing.T) {
 			if lost := locks.GetMetrics().(metrics.ClientSource).Measured().LocksLost; lost != uint64(i+1) {
 				t.Errorf("around %T, the count is %d, want %d", inner, lost, i+1)
 			}
+		}
+	})
+}
+
+func TestBackgroundCallsStartNoTrace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		provider, spans := newProvider(t)
+		locks := oteltrace.Wrap(testcluster.New(t, 1).Client(), provider)
+		ctx, stop := context.WithCancel(t.Context())
+		time.AfterFunc(150*time.Second, stop)
+		idle := func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil }
+		var calls sync.WaitGroup
+		calls.Go(func() { _ = client.Lead(ctx, locks, "leader", idle) })
+		calls.Go(func() {
+			_ = group.Spread(ctx, locks, "group", []string{"x"}, func(ctx context.Context, _ string, token int64) error { return idle(ctx, token) })
+		})
+		_ = schedule.Run(ctx, locks, "job", "* * * * *", func(ctx context.Context, _ time.Time, _ int64) error {
+			ctx, span := provider.Tracer("test").Start(ctx, "run")
+			defer span.End()
+			return client.Do(ctx, locks, "a", func(context.Context, int64) error { return nil })
+		})
+		calls.Wait()
+		traces := map[trace.TraceID]int{}
+		for _, span := range spans.Ended() {
+			traces[span.SpanContext().TraceID()]++
+		}
+		if sizes := slices.Collect(maps.Values(traces)); !slices.Equal(sizes, []int{3, 3}) {
+			t.Errorf("want two runs, each with its wait and hold; got\n%s", tree(spans.Ended(), trace.SpanID{}, ""))
 		}
 	})
 }

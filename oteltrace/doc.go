@@ -15,6 +15,9 @@
 // the cluster named the holder. A hold has raftlock.end: released, lost, expired or closed.
 // The ":done" locks of client.Once have no hold span, because they are never released.
 //
+// Jobs, leaders and groups run in the background, and start no trace: their calls get spans only if their
+// context has one. To trace a run, start a span in your function.
+//
 // A remote client propagates the trace in the W3C header traceparent. To
 // continue it in the member, add an option to the member's gRPC server:
 //

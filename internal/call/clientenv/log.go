@@ -29,6 +29,9 @@ func WithLog(ctx context.Context, client any) (context.Context, *Log) {
 	return context.WithValue(ctx, logKey{}, l), l
 }
 
+// IsBackground reports whether a call is a part of a long-running one, such as a job, a leader or a group.
+func IsBackground(call context.Context) bool { return call.Value(logKey{}) != nil }
+
 // Reached notes that a call has arrived at a client of this module. Only the first one counts,
 // because the user's work may pass the context to other clients.
 func Reached(call context.Context, client any) {

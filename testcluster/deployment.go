@@ -108,6 +108,7 @@ type Instance struct {
 	recorder  *deploymentHistory
 	service   *service     // nil without Serve
 	skew      atomic.Int64 // of instance.Config.WallClock
+	hasLeft   atomic.Bool
 }
 
 // Name returns the instance's generated name.
@@ -127,6 +128,13 @@ func (i *Instance) Node() *raftlock.Node { return i.core.Node() }
 // Ready returns a channel that is closed once the instance can serve, which is when embed.Start
 // would return.
 func (i *Instance) Ready() <-chan struct{} { return i.core.Ready() }
+
+// Leave is like embed.Member.Leave: the instance gives its vote up, and its calls go on working. Call it right
+// after [Deployment.Start] for a batch program, or for a developer's machine.
+func (i *Instance) Leave() {
+	i.hasLeft.Store(true)
+	i.core.Leave()
+}
 
 // Metrics returns what embed.Member.Metrics would.
 func (i *Instance) Metrics(ctx context.Context) metrics.Member { return i.core.Metrics(ctx) }
@@ -395,7 +403,8 @@ func (d *Deployment) Settle() (voters []*Instance) {
 }
 
 func (d *Deployment) settledVoters() (voters []*Instance) {
-	want, led := min(d.cfg.Voters, len(d.running)), false
+	staying := slices.DeleteFunc(d.Instances(), func(i *Instance) bool { return i.hasLeft.Load() })
+	want, led := min(d.cfg.Voters, max(1, len(staying))), false // the last voter keeps its vote
 	for _, i := range d.running {
 		if i.warp.Paused() {
 			return nil

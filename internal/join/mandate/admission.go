@@ -75,8 +75,11 @@ func (r *Record) Admit(fingerprint []byte, seal func(key []byte) ([]byte, error)
 	}
 }
 
-// seekAdmission completes the step of a candidate that must wait, and lacks the secret of the record's cluster.
+// seekAdmission completes the step of a candidate that must wait, if it lacks the secret of the record's cluster. r may be nil.
 func (m *Machine) seekAdmission(s *Situation, r *Record, step Step) Step {
+	if r == nil || !s.LacksSecret {
+		return step
+	}
 	mayApply := s.ApplicationKey != nil && r.Admission.Version == admissionVersion
 	if mayApply && r.Admission.ApplicationOf(s.ApplicationKey) == nil {
 		if step.Action != Note {

@@ -3,9 +3,11 @@ package embed
 import (
 	"context"
 	"crypto/tls"
+	"crypto/fips140"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -134,6 +136,35 @@ func TestArbiterAloneMakesOneClusterWithTLS(t *testing.T) {
 	if files, err := os.ReadDir(place); err != nil || len(files) > 0 {
 		t.Errorf("the instances have left %v: %v", files, err)
 	}
+}
+
+// The test repeats itself in a process in that mode. There, the goroutines of one instance are exempt from it.
+func TestRolloutsTurnStrictFIPSModeOffAndOn(t *testing.T) {
+	if !fips140.Enforced() {
+		t.Parallel()
+		strict := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		strict.Env = append(os.Environ(), "GODEBUG=fips140=only")
+		if out, err := strict.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		return
+	}
+	useCache(t)
+	db := newDatabase(t)
+	running := startAll(t, onlyArbiter(db))[0]
+	generated := generatedSecret(t, running)
+	replace := func() {
+		next := startAll(t, onlyArbiter(db))[0]
+		_ = running.Close() // it may take too long on a busy machine
+		running = next
+		_, err := next.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: next.Name(), ClientID: "holder"})
+		if err != nil || generatedSecret(t, next) != generated {
+			t.Fatalf("the new instance has another secret, or no lock: %v", err)
+		}
+	}
+	fips140.WithoutEnforcement(replace)
+	testwait.Until(t, time.Minute, 50*time.Millisecond, "the record takes any key", func() bool { return !strings.Contains(db.text(t), "needs_p256") })
+	replace()
 }
 
 func TestSecretOfOnesOwnTakesOverWithTheFinishedWork(t *testing.T) {

@@ -3,6 +3,7 @@ package mandate
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 )
 
@@ -16,6 +17,8 @@ type Admission struct {
 	// Fingerprint is that of the last writer's secret.
 	Fingerprint  []byte        `json:"fingerprint"`
 	Applications []Application `json:"applications,omitempty"`
+	// NeedsP256: the last writer runs in strict FIPS mode, so it cannot answer an X25519 key.
+	NeedsP256 bool `json:"needs_p256,omitempty"`
 }
 
 // Application has the public key of one process. Sealed is the secret for that key, since the write with that Sequence.
@@ -33,6 +36,8 @@ const (
 
 var (
 	errAwaitsSecret = errors.New("waiting for the cluster's secret, which comes with the next renewal of the arbiter's record")
+	errAwaitsInFIPS = fmt.Errorf("%w; if that lasts, the running instances are of a release without strict FIPS mode: "+
+		"upgrade them before you set GODEBUG=fips140=only", errAwaitsSecret)
 	errHasOwnSecret = errors.New("the running instances have generated their secret, but this one has been given a secret or certificates: " +
 		"stop all running instances, and this one takes over")
 	errStoredSecret = errors.New("the running instances are of an earlier release, which keeps its secret in the database: " +
@@ -89,6 +94,8 @@ func (m *Machine) seekAdmission(s *Situation, r *Record, step Step) Step {
 	}
 	switch clusterRuns := m.watch.SawWrite && m.watch.Unchanged < 2*s.renewalInterval(); {
 	case !clusterRuns:
+	case mayApply && s.NeedsP256 && !r.Admission.NeedsP256:
+		step.Why = errAwaitsInFIPS
 	case mayApply:
 		step.Why = errAwaitsSecret
 	case r.Secret != "":

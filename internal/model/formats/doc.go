@@ -176,9 +176,11 @@
 //   - began.reserved, in the record: How many locks have had to wait longer than the pause.
 //   - `pair` with `b` as 0, in the record: The first voter may go on alone while the second catches up.
 //   - `admission`, in the record: How instances share a generated secret. It has its own `version`, 1, the
-//     secret's `fingerprint`, and `applications`: each a newcomer's X25519 `key`, and the secret `sealed` for
+//     secret's `fingerprint`, and `applications`: each a newcomer's `key`, and the secret `sealed` for
 //     it with HPKE. Adding an application changes no other key. See
-//     internal/join/mandate/testdata/admission-version1.json.
+//     internal/join/mandate/testdata/admission-version1.json. The key is of X25519, or of P-256 if the
+//     newcomer runs in strict FIPS mode, or if `needs_p256` says that the last writer does. A writer drops an
+//     application whose key it cannot use.
 //   - `secret`, in instance/state.json: The generated secret. Version 3 had it in the record's envelope, where
 //     it now only verifies that version's MACs, until a takeover drops it.
 //   - `writer_also_at`, in the record: The only voter's address on a second network.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -40,6 +41,54 @@ func TestInstanceThatLeavesBeforeTheBootstrapGetsTheSecret(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		s.Start("")
 		s.grantsWithin(20*time.Second, batch.Client())
+	})
+}
+
+// awaitReady returns how long it took until all instances were ready.
+func (s *site) awaitReady(limit time.Duration) time.Duration {
+	s.t.Helper()
+	begun, timeout := time.Now(), time.After(limit)
+	for _, i := range s.Instances() {
+		select {
+		case <-i.Ready():
+		case <-timeout:
+			s.t.Fatalf("%s is not ready after %v: %v", i.Name(), limit, i.Probe(s.t.Context()))
+		}
+	}
+	return time.Since(begun)
+}
+
+func TestCrowdOfNewcomersGetsIn(t *testing.T) {
+	mostlyIdle(t)
+	withoutJoin(t, 3, func(t *testing.T, s *site) {
+		start(s.Deployment, testsize.Pick(150, 300))
+		t.Log(s.awaitReady(time.Minute))
+		s.beganBy(mandate.Bootstrap)
+	})
+}
+
+func TestLongCrowdComesBackAfterACrash(t *testing.T) {
+	testsize.LongOnly(t)
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		s.Kill(s.Instances()...)
+		start(s.Deployment, 300)
+		t.Log(s.awaitReady(arbiterGrace + usualTTL + time.Minute))
+	})
+}
+
+// Only one application is written in the time of a statement, and each makes a renewal fail.
+func TestCrowdOnASlowDatabaseEndsNoMandate(t *testing.T) {
+	mostlyIdle(t)
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		held := s.hold(s.remote, "kept", 3*time.Second)
+		s.Arbiter().Delay(time.Second)
+		for range 50 {
+			s.Start("")
+			time.Sleep(37 * time.Millisecond)
+		}
+		t.Log(s.awaitReady(4 * time.Minute))
+		check(t, held.Err())
+		s.beganBy(mandate.Bootstrap)
 	})
 }
 

@@ -30,8 +30,10 @@ type Application struct {
 
 const (
 	admissionVersion = 1
-	// An instance applies again if its application has made room for later ones, or if it has missed the answer.
-	maxApplications, answerStaysFor = 64, 8
+	// maxUnanswered bounds the applications that wait for the next write. Further newcomers apply after that.
+	maxUnanswered = 64
+	// An answer stays for so many writes, or for fewer while a crowd makes the record large. An instance that has missed it applies again.
+	answerStaysFor, answerInACrowdStaysFor = 8, 3
 )
 
 var (
@@ -57,15 +59,27 @@ func (a *Admission) ApplicationOf(key []byte) *Application {
 
 // with returns a copy that has one more application.
 func (a Admission) with(key []byte) Admission {
-	newest := a.Applications[max(0, len(a.Applications)-maxApplications+1):]
-	a.Applications = append(slices.Clone(newest), Application{Key: key})
+	a.Applications = append(slices.Clone(a.Applications), Application{Key: key})
 	return a
+}
+
+func (a *Admission) unanswered() (n int) {
+	for _, one := range a.Applications {
+		if one.Sealed == nil {
+			n++
+		}
+	}
+	return n
 }
 
 // Admit answers all applications in a record that is about to be written. It drops those whose key seal refuses.
 func (r *Record) Admit(fingerprint []byte, seal func(key []byte) ([]byte, error)) {
 	before := r.Admission
 	r.Admission = Admission{Version: admissionVersion, Fingerprint: fingerprint}
+	staysFor := uint64(answerStaysFor)
+	if len(before.Applications) > maxUnanswered {
+		staysFor = answerInACrowdStaysFor
+	}
 	for _, a := range before.Applications {
 		var err error
 		if a.Sealed == nil {
@@ -74,7 +88,7 @@ func (r *Record) Admit(fingerprint []byte, seal func(key []byte) ([]byte, error)
 		} else if !bytes.Equal(before.Fingerprint, fingerprint) {
 			continue
 		}
-		if err == nil && r.Sequence-a.Sequence < answerStaysFor {
+		if err == nil && r.Sequence-a.Sequence < staysFor {
 			r.Admission.Applications = append(r.Admission.Applications, a)
 		}
 	}
@@ -86,7 +100,7 @@ func (m *Machine) seekAdmission(s *Situation, r *Record, step Step) Step {
 		return step
 	}
 	mayApply := s.ApplicationKey != nil && r.Admission.Version == admissionVersion
-	if mayApply && r.Admission.ApplicationOf(s.ApplicationKey) == nil {
+	if mayApply && r.Admission.ApplicationOf(s.ApplicationKey) == nil && m.hasTurnToApply(s, r) {
 		if step.Action != Note {
 			step.Action, step.Record = Note, new(*r)
 		}
@@ -104,4 +118,11 @@ func (m *Machine) seekAdmission(s *Situation, r *Record, step Step) Step {
 		step.Why = errHasOwnSecret
 	}
 	return step
+}
+
+// hasTurnToApply is false while the list is full, and while others wait for a renewal that is due. Each application
+// makes the swap of a member fail that has read the record before. On a slow database, a crowd could end its mandate.
+func (m *Machine) hasTurnToApply(s *Situation, r *Record) bool {
+	waiting, renewalIsDue := r.Admission.unanswered(), m.watch.Unchanged >= s.renewalInterval()
+	return waiting == 0 || waiting < maxUnanswered && !renewalIsDue
 }

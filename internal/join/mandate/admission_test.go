@@ -3,6 +3,7 @@ package mandate
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"reflect"
 	"testing"
@@ -34,14 +35,38 @@ func TestApplicationIsAnsweredAndThenDropped(t *testing.T) {
 	}
 }
 
+func TestCrowdGetsInByTurnsAndKeepsTheRecordSmall(t *testing.T) {
+	r, waiting := recordOf(200, 9), map[string]bool{}
+	for n := range 10 * maxUnanswered {
+		waiting[fmt.Sprint(n)] = true
+	}
+	for range 11 {
+		r.Sequence++
+		r.Admit([]byte("ours"), sealForTest)
+		for key := range waiting {
+			if own := r.Admission.ApplicationOf([]byte(key)); own != nil && own.Sealed != nil {
+				delete(waiting, key)
+				continue
+			}
+			p := newProcess(r, 0)
+			p.situation.LacksSecret, p.situation.ApplicationKey = true, []byte(key)
+			p.visit()
+			r.Admission = p.record.Admission
+		}
+		if n := len(r.Admission.Applications); n > (answerInACrowdStaysFor+1)*maxUnanswered {
+			t.Fatalf("the record has %d applications", n)
+		}
+	}
+	if len(waiting) > 0 {
+		t.Errorf("%d newcomers still wait", len(waiting))
+	}
+}
+
 func TestAnswersEndWithTheirSecret(t *testing.T) {
 	r := recordOf(200, 9)
-	for n := range 2 * maxApplications {
-		r.Admission = r.Admission.with([]byte{byte(n)})
-	}
-	r.Admit([]byte("old"), sealForTest)
-	if len(r.Admission.Applications) != maxApplications || r.Admission.ApplicationOf([]byte{2*maxApplications - 1}) == nil {
-		t.Errorf("want the newest applications: %+v", r.Admission)
+	r.Admission = r.Admission.with([]byte("key"))
+	if r.Admit([]byte("old"), sealForTest); len(r.Admission.Applications) != 1 {
+		t.Errorf("%+v", r.Admission)
 	}
 	if r.Admit([]byte("new"), sealForTest); r.Admission.Applications != nil {
 		t.Errorf("%+v", r.Admission)

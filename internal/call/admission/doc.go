@@ -38,5 +38,6 @@
 // The queue is an adaptive LIFO: callers go in their order, until congestion makes one run out of
 // time. Then the newest go first, but every eighth turn goes to the one that has waited longest.
 //
-// Only acquires wait at a gate. Renewals, releases and withdrawals keep a lock, or free one.
+// Only acquires wait at a gate. Renewals, releases and withdrawals keep a lock, or free one. An acquire
+// that records finished work passes too: it may wait for the arbiter, and would keep its place for a whole outage.
 package admission

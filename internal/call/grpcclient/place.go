@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
@@ -20,7 +21,7 @@ func (x *exchange) enter(ctx context.Context) (f *failure.Failure) {
 	if x.Op != retry.Acquire || ctx.Err() != nil {
 		return nil
 	}
-	if !callctx.NeedsPlace(ctx, x.Attempt) {
+	if !callctx.NeedsPlace(ctx, x.Attempt) || x.writesRecord() {
 		x.place = x.client.gate.Pass()
 	} else if x.place, f = x.client.gate.Enter(ctx, x.Limit(), x.Closed, failure.ClientClosed); f != nil {
 		return x.Settle(f)
@@ -34,6 +35,12 @@ func (x *exchange) enter(ctx context.Context) (f *failure.Failure) {
 		x.wanted = max(x.wanted-x.Sent.Sub(x.Begun), retry.MinWait)
 	}
 	return nil
+}
+
+// writesRecord reports whether an Acquire stores finished work. Its answer may wait for the arbiter, which is no load.
+func (x *exchange) writesRecord() bool {
+	_, hasUntil := x.lock.Metadata[input.UntilKey]
+	return input.IsRecord(x.lock.LockID, x.lock.ClientID, hasUntil)
 }
 
 // onQueued returns what takes the news that the call waits in its lock's queue. It is nil unless the call may.

@@ -10,6 +10,11 @@ func IsJobOwner(owner string) bool {
 	return owner == JobOwner || strings.HasSuffix(owner, "::"+JobOwner)
 }
 
+// IsRecord reports whether a grant stores the state of a job, or a success of client.Once. The metadata of that has UntilKey.
+func IsRecord(lock, owner string, hasUntil bool) bool {
+	return strings.HasSuffix(lock, DoneSuffix) && (hasUntil || IsJobOwner(owner))
+}
+
 // IsJobPause reports whether a lock stores a job's pause, or the end of one: see package jobrecord.
 // Its name is random, and no work runs under it.
 func IsJobPause(lock, owner string) bool {

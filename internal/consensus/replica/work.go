@@ -54,11 +54,12 @@ type promise struct {
 	at    time.Time
 }
 
-// IsRecord reports whether a grant stores the state of a job, or a success of client.Once.
+// IsRecord is input.IsRecord for a grant of the table.
 func IsRecord(lock, owner string, m command.Metadata) bool {
-	return strings.HasSuffix(lock, input.DoneSuffix) &&
-		(input.IsJobOwner(owner) || slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == input.UntilKey }))
+	return input.IsRecord(lock, owner, slices.ContainsFunc(m, isUntil))
 }
+
+func isUntil(p command.Pair) bool { return p.Key == input.UntilKey }
 
 // noteWork takes locks that this leader's entry has changed.
 func (r *Replica) noteWork(locks ...string) {

@@ -1,0 +1,72 @@
+package join
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// fromEachPlace runs a test with the client of the leader, of a follower, of a non-member and of a remote program.
+func fromEachPlace(t *testing.T, test func(*testing.T, *site, client.Client)) {
+	for n, place := range []string{"leader", "follower", "non-member", "remote"} {
+		t.Run(place, func(t *testing.T) {
+			arbitrated(t, 4, func(t *testing.T, s *site) {
+				voters, all := s.Settle(), s.Instances()
+				spare := all[slices.IndexFunc(all, func(i *testcluster.Instance) bool { return !slices.Contains(voters, i) })]
+				test(t, s, []client.Client{voters[0].Client(), voters[1].Client(), spare.Client(), s.remote}[n])
+			})
+		})
+	}
+}
+
+// atRate begins so many calls a second, whether or not earlier ones have ended. It returns their durations, sorted.
+func atRate(t *testing.T, perSecond int, lasts time.Duration, call func(n int) error) []time.Duration {
+	took, failed := make([]time.Duration, perSecond*int(lasts.Seconds())), make([]error, perSecond*int(lasts.Seconds()))
+	var calls sync.WaitGroup
+	for n := range took {
+		calls.Go(func() {
+			begun := time.Now()
+			failed[n] = call(n)
+			took[n] = time.Since(begun)
+		})
+		time.Sleep(time.Second / time.Duration(perSecond))
+	}
+	calls.Wait()
+	if failed = slices.DeleteFunc(failed, func(err error) bool { return err == nil }); len(failed) > 0 {
+		t.Errorf("%d of %d calls have failed: %v", len(failed), len(took), failed[len(failed)/2])
+	}
+	slices.Sort(took)
+	return took
+}
+
+func sendMails(t *testing.T, c client.Client) func(int) error {
+	return func(n int) error {
+		_, err := client.Once(t.Context(), c, fmt.Sprint("mail/", n), time.Hour, doNothing)
+		return err
+	}
+}
+
+func TestOutageOfTheArbiterDelaysNoOtherLock(t *testing.T) {
+	mostlyIdle(t)
+	fromEachPlace(t, func(t *testing.T, s *site, c client.Client) {
+		const outage = arbiterGrace / 2
+		s.Arbiter().Down()
+		time.AfterFunc(outage, s.Arbiter().Heal)
+		var mails sync.WaitGroup
+		defer mails.Wait()
+		mails.Go(func() { atRate(t, testsize.Pick(25, 100), outage, sendMails(t, c)) })
+		took := atRate(t, 10, outage, func(n int) error {
+			lock := fmt.Sprint("cart/", n, []string{"", ":done"}[n%2]) // the name alone makes no record
+			return client.Do(t.Context(), c, lock, doNothing)
+		})
+		if slowest := slices.Max(took); slowest > 100*time.Millisecond {
+			t.Errorf("a free lock has taken %v", slowest)
+		}
+	})
+}

@@ -1,14 +1,17 @@
 package join
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -67,6 +70,69 @@ func TestOutageOfTheArbiterDelaysNoOtherLock(t *testing.T) {
 		})
 		if slowest := slices.Max(took); slowest > 100*time.Millisecond {
 			t.Errorf("a free lock has taken %v", slowest)
+		}
+	})
+}
+
+func TestOnceOnASlowDatabaseTakesAFewStatements(t *testing.T) {
+	mostlyIdle(t)
+	fromEachPlace(t, func(t *testing.T, s *site, c client.Client) {
+		s.Arbiter().Delay(time.Second)
+		took := atRate(t, 10, testsize.Pick(20*time.Second, time.Minute), sendMails(t, c))
+		median, slowest := took[len(took)/2], slices.Max(took)
+		if t.Log(median, slowest); median > 5*time.Second || slowest > 15*time.Second {
+			t.Errorf("the median is %v, and the slowest call has taken %v", median, slowest)
+		}
+	})
+}
+
+// One statement takes longer than an attempt waits.
+func TestRecordIsWrittenAndRenewedOnAVerySlowDatabase(t *testing.T) {
+	mostlyIdle(t)
+	onBothStores(t, 1, func(t *testing.T, s *site) {
+		s.Arbiter().Delay(2200 * time.Millisecond)
+		begun := time.Now()
+		s.runsOnce("once", time.Hour)
+		record, err := s.remote.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "once:done"})
+		check(t, err)
+		renewal := &client.RenewRequest{LockID: record.LockID, ClientID: record.OwnerID, Version: record.Version, NewTTL: 5 * time.Hour}
+		for _, err = s.remote.Renew(t.Context(), renewal); err != nil && time.Since(begun) < time.Minute; {
+			_, err = s.remote.Renew(t.Context(), renewal)
+		}
+		if t.Log(time.Since(begun)); time.Since(begun) > 30*time.Second {
+			t.Fatalf("both have taken %v: %v", time.Since(begun), err)
+		}
+		s.Arbiter().Heal()
+		s.replaceAll(s.Kill)
+		record, err = s.remote.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "once:done"})
+		if check(t, err); time.Until(record.ExpiresAt) < 4*time.Hour {
+			t.Errorf("the renewal is lost: %v are left", time.Until(record.ExpiresAt))
+		}
+	})
+}
+
+func TestJobsKeepUpOnASlowDatabase(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 3, func(t *testing.T, s *site) {
+		const jobs, minutes = 20, 3
+		time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(80 * time.Second)))
+		s.Arbiter().Delay(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), minutes*time.Minute)
+		defer cancel()
+		var runs atomic.Int64
+		var all sync.WaitGroup
+		for n := range jobs {
+			all.Go(func() { // until ctx ends
+				_ = schedule.Run(ctx, s.remote, fmt.Sprint("job/", n), "* * * * *", func(_ context.Context, due time.Time, _ int64) error {
+					if runs.Add(1); time.Since(due) > 15*time.Second {
+						t.Errorf("a run begins %v late", time.Since(due))
+					}
+					return nil
+				})
+			})
+		}
+		if all.Wait(); runs.Load() != jobs*minutes {
+			t.Errorf("%d runs", runs.Load())
 		}
 	})
 }

@@ -216,9 +216,9 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 		// The answer may still get through in this turn. So it must not show a grant that is cut short.
 		r.answer(c, Reply{Failure: failure.AskerRemoved})
 		r.Unheard(res)
-	case r.showsRecord(c, res) && mine:
+	case mine && r.needsSave(c, res):
 		r.awaitSave(c, res)
-	case r.showsRecord(c, res):
+	case !mine && r.showsRecord(c, res):
 		r.answer(c, Reply{Failure: failure.LeaderLost})
 	default:
 		leaving, forwarded := c.leaving, c.from != 0 // the caller may reuse the call as soon as it has the answer

@@ -36,16 +36,37 @@ type SavedWork struct {
 // unsavedWork belongs to one term of a leader.
 type unsavedWork struct {
 	changed map[string]bool
-	calls   []unsavedCall // by index
+	calls   []unsavedCall // the oldest first
+	// pending has the writes whose callers have not heard of their success. A call may fail long before a slow arbiter has
+	// saved its entry. So its retry waits for that same entry, and not for its own.
+	pending map[recordWrite]pendingWrite
 	saved   SavedWork
 	// promised has the records that are about to come, with their estimated sizes. They count against the room.
 	promised map[string]promise
 }
 
+// recordWrite is what all attempts of one call have in common.
+type recordWrite struct {
+	kind  command.Kind
+	lock  string
+	token int64
+}
+
+type pendingWrite struct {
+	index   uint64 // of the first attempt
+	ttl     command.Span
+	triedAt time.Time
+	isSaved bool
+}
+
+// retriedWithin is for how long after an attempt a saved write waits for a retry.
+const retriedWithin = 10 * time.Second
+
 type unsavedCall struct {
 	*Call
+	write   recordWrite
 	result  command.Result
-	index   uint64
+	index   uint64 // the entry that it waits for
 	applied time.Time
 }
 
@@ -85,9 +106,46 @@ func (r *Replica) showsRecord(c *Call, res *command.Result) bool {
 	return isStored && !(input.IsJobOwner(l.Owner) && slices.Contains(l.Metadata, command.Pair{Key: input.JobStateKey, Value: input.JobStarted}))
 }
 
+func writeOf(c *Call, res *command.Result) recordWrite {
+	return recordWrite{c.Cmd.Kind, res.Lock.ID, res.Lock.Version}
+}
+
+// needsSave reports whether the answer to a call must wait for the arbiter.
+func (r *Replica) needsSave(c *Call, res *command.Result) bool {
+	if !r.showsRecord(c, res) {
+		return false
+	}
+	write := writeOf(c, res)
+	first := r.work.pending[write]
+	isSaved := first.isSaved && c.Cmd.TTL <= first.ttl
+	if isSaved {
+		delete(r.work.pending, write)
+	}
+	return !isSaved
+}
+
+// notePending returns the entry of a write's first attempt.
+func (r *Replica) notePending(write recordWrite, ttl command.Span) (index uint64) {
+	if r.work.pending == nil {
+		r.work.pending = map[recordWrite]pendingWrite{}
+	}
+	first, isRetry := r.work.pending[write]
+	if !isRetry || ttl > first.ttl {
+		first = pendingWrite{index: r.applied, ttl: ttl}
+	}
+	first.triedAt = r.now
+	r.work.pending[write] = first
+	return first.index
+}
+
 func (r *Replica) awaitSave(c *Call, res *command.Result) {
-	r.noteWork(res.Lock.ID)
-	r.work.calls = append(r.work.calls, unsavedCall{c, *res, r.applied, r.now})
+	write := writeOf(c, res)
+	index := r.notePending(write, c.Cmd.TTL)
+	if index == r.applied { // a retry moves the record's end a little; saving that, too, would keep a slow arbiter from catching up
+		r.noteWork(write.lock)
+	}
+	r.cfg.SaveWork()
+	r.work.calls = append(r.work.calls, unsavedCall{c, write, *res, index, r.now})
 }
 
 // TakeWork returns what the arbiter should have.
@@ -107,22 +165,64 @@ func (r *Replica) TakeWork() Work {
 	return w
 }
 
+// RecordsSaved is WorkSaved for some records of a Work, while the others are still being saved.
+func (r *Replica) RecordsSaved(term, index uint64, records []fsm.Record) {
+	if term != r.term || !r.leads() {
+		return
+	}
+	for _, record := range records {
+		for _, kind := range []command.Kind{command.Acquire, command.Renew} {
+			r.markSaved(recordWrite{kind, record.Lock, record.Token}, index)
+		}
+	}
+	r.answerSaved()
+}
+
+func (r *Replica) markSaved(write recordWrite, index uint64) {
+	if p, ok := r.work.pending[write]; ok && p.index <= index {
+		p.isSaved = true
+		r.work.pending[write] = p
+	}
+}
+
+// answerSaved ends the calls whose records the arbiter has, or has no room for.
+func (r *Replica) answerSaved() {
+	w := &r.work
+	var heard []recordWrite
+	w.calls = slices.DeleteFunc(w.calls, func(c unsavedCall) (isAnswered bool) {
+		switch {
+		case c.index <= w.saved.Index && w.saved.LeftOut[c.write.lock]:
+			r.answer(c.Call, Reply{Failure: failure.NoRoomForWork(w.saved.Limit).StillUnknown()})
+		case c.index > w.saved.Index && !w.pending[c.write].isSaved:
+			return false
+		case c.leaving != 0: // an answer with the grant would count as unheard, and end the record
+			r.answer(c.Call, Reply{Failure: failure.WorkUnsaved})
+		default:
+			heard = append(heard, c.write)
+			r.answerWith(c.Call, &c.result)
+		}
+		return true
+	})
+	for _, write := range heard {
+		delete(w.pending, write)
+	}
+}
+
 // WorkSaved answers the calls that have waited for it.
 func (r *Replica) WorkSaved(s SavedWork) {
 	if s.Term != r.term || !r.leads() {
 		return
 	}
 	r.work.saved = s
-	r.endUnsaved(func(c *unsavedCall) bool { return c.index <= s.Index }, func(c *unsavedCall) {
-		switch {
-		case s.LeftOut[c.result.Lock.ID]:
-			r.answer(c.Call, Reply{Failure: failure.NoRoomForWork(s.Limit).StillUnknown()})
-		case c.leaving != 0: // an answer with the grant would count as unheard, and end the record
-			r.answer(c.Call, Reply{Failure: failure.WorkUnsaved})
-		default:
-			r.answerWith(c.Call, &c.result)
+	r.answerSaved()
+	for write, p := range r.work.pending {
+		isGivenUp := p.index <= s.Index && r.now.Sub(p.triedAt) > retriedWithin
+		if isGivenUp || s.LeftOut[write.lock] {
+			delete(r.work.pending, write)
+		} else {
+			r.markSaved(write, s.Index)
 		}
-	})
+	}
 	maps.DeleteFunc(r.work.promised, func(lock string, p promise) bool {
 		record, work := r.table.Peek(lock), r.table.Peek(strings.TrimSuffix(lock, input.DoneSuffix))
 		isSaved, hasNotCome := record.Held() && !r.work.changed[lock], !work.Held() && r.now.Sub(p.at) > HoldLimit
@@ -132,13 +232,9 @@ func (r *Replica) WorkSaved(s SavedWork) {
 
 // failUnsaved ends the calls that have waited for at least so long. Their records stay, and a repeated call finds them.
 func (r *Replica) failUnsaved(waited time.Duration, why *failure.Failure) {
-	r.endUnsaved(func(c *unsavedCall) bool { return r.now.Sub(c.applied) >= waited }, func(c *unsavedCall) { r.answer(c.Call, Reply{Failure: why}) })
-}
-
-func (r *Replica) endUnsaved(isDue func(*unsavedCall) bool, end func(*unsavedCall)) {
 	n := 0
-	for ; n < len(r.work.calls) && isDue(&r.work.calls[n]); n++ {
-		end(&r.work.calls[n])
+	for ; n < len(r.work.calls) && r.now.Sub(r.work.calls[n].applied) >= waited; n++ {
+		r.answer(r.work.calls[n].Call, Reply{Failure: why})
 	}
 	r.work.calls = shift(r.work.calls, n)
 }

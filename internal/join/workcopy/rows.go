@@ -2,6 +2,7 @@ package workcopy
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -27,7 +28,7 @@ type Rows struct {
 	due   []*storedRow
 	// ended has the records to remove when the others are saved, because a job releases a record once it has written the next.
 	ended map[string]*storedRow
-	// unchecked has the rows that were written since the last Witnesses, and last the latest of all.
+	// unchecked has the rows that were written since Witnesses has yielded them, and last the latest of all.
 	unchecked map[*storedRow]bool
 	last      *storedRow
 }
@@ -52,6 +53,7 @@ type Write struct {
 	Number  int
 	Version string
 	Data    []byte
+	Records []fsm.Record // those in Data
 }
 
 // NewRows begins without any rows. sign is nil without a secret.
@@ -81,7 +83,8 @@ func (s *Rows) Load(number int, version string, data []byte) {
 		s.markDue(into)
 	}
 	if s.last == nil || into.written.IsAfter(s.last.written.Term, s.last.written.Index) {
-		s.last = into
+		delete(s.unchecked, s.last)
+		s.unchecked[into], s.last = true, into
 	}
 	for _, r := range records {
 		// A former leader's late write can repeat a record. The newer row keeps it.
@@ -186,14 +189,16 @@ func (s *Rows) IsSaved() bool { return len(s.due) == 0 }
 // SaveOne writes a row that has changed, as of an entry of the log. swap returns the row's new version.
 func (s *Rows) SaveOne(term, index uint64, now command.Time, swap func(Write) (string, error)) error {
 	row, work := s.due[0], Copy{Term: term, Index: index}
+	records := make([]fsm.Record, 0, len(row.records))
 	for _, r := range row.records {
+		records = append(records, r.Record)
 		one := recordOf(&r.Record)
 		one.Left = time.Duration(r.end - now)
 		work.Records = append(work.Records, one)
 	}
 	slices.SortFunc(work.Records, func(a, b Record) int { return cmp.Compare(a.Token, b.Token) })
 	sealed := (&Row{Record: s.record, At: now, Work: work}).Seal(s.sign)
-	version, err := swap(Write{row.number, row.version, sealed})
+	version, err := swap(Write{row.number, row.version, sealed, records})
 	if err == nil {
 		row.version, row.isDue, s.due = version, false, s.due[1:]
 		s.unchecked[row], s.last = true, row
@@ -202,15 +207,20 @@ func (s *Rows) SaveOne(term, index uint64, now command.Time, swap func(Write) (s
 	return err
 }
 
-// Witnesses returns the versions that some rows should have, by number. Whatever a failover or
-// a restore loses, it also loses the last write before it, which is one of these.
-func (s *Rows) Witnesses() map[int]string {
-	versions := map[int]string{}
-	for row := range s.unchecked {
-		versions[row.number] = row.version
+// Witnesses yields the numbers of some rows, and the versions that they should have. Whatever a failover or a restore
+// loses, it also loses the last write before it, which is one of these. Those that the caller leaves come next time.
+func (s *Rows) Witnesses() iter.Seq2[int, string] {
+	return func(yield func(int, string) bool) {
+		defer func() {
+			if s.last != nil {
+				s.unchecked[s.last] = true
+			}
+		}()
+		for row := range s.unchecked {
+			delete(s.unchecked, row)
+			if !yield(row.number, row.version) {
+				return
+			}
+		}
 	}
-	if clear(s.unchecked); s.last != nil {
-		versions[s.last.number], s.unchecked[s.last] = s.last.version, true
-	}
-	return versions
 }

@@ -40,6 +40,8 @@ type Options struct {
 	// Records are newer than the log. A table without a log begins at the cluster time RecordsAt, so that they keep their ends.
 	Records   []fsm.Record
 	RecordsAt command.Time
+	// Remaining, unless it is nil, names the records that still existed after the log's end. The log's others are removed.
+	Remaining map[string]bool
 	// Reserved are single locks that wait for longer than Pause.
 	Reserved map[string]time.Duration
 	// Leases is what becomes of those in the log.
@@ -102,6 +104,7 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 	// so this term is above that of any log from before.
 	term := max(s.term+1, uint64(r.TokenFloor)/indexSpread)
 	fsm.BeginAt(s.Table, s.Header.Format, o.RecordsAt, o.Now.UnixMicro())
+	s.forgetRemoved(&o)
 	fsm.Remember(s.Table, s.Header.Format, o.Records, o.Now.UnixMicro())
 	next := &State{Table: s.Table.Recovered(r.TokenFloor, o.Leases, replica.IsRecord), Header: snapshot.Header{
 		Format: s.Header.Format, Cluster: s.Header.Cluster, Index: index, Term: term,
@@ -117,6 +120,17 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 		next.pause(r.Pause, o.Now)
 	}
 	return next, r, nil
+}
+
+func (s *State) forgetRemoved(o *Options) {
+	if o.Remaining == nil {
+		return
+	}
+	for _, r := range s.Table.View().Survey(s.Table.Now(), replica.IsRecord).Records {
+		if !o.Remaining[r.Lock] {
+			fsm.Forget(s.Table, s.Header.Format, &r, o.Now.UnixMicro())
+		}
+	}
 }
 
 // tokenFloor returns a number that no token of the old cluster has reached. now and wall are

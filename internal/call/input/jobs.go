@@ -28,3 +28,9 @@ func JobRecordStem(lock string) string {
 	const random = 16
 	return lock[:max(0, len(lock)-random-len(DoneSuffix))]
 }
+
+// JobRecordSeries is a lock's name without its random part. That is the same for the records of a job, and for
+// its controls of one kind. The latest of a series replaces the others.
+func JobRecordSeries(lock string) string {
+	return lock[:strings.LastIndexAny(strings.TrimSuffix(lock, DoneSuffix), ":-")+1]
+}

@@ -167,6 +167,7 @@ func (r *Replica) applyBatch(b *batch) {
 			r.transfer()
 		}
 	}
+	r.noteRemovals(&b.entry)
 	// Callers are answered one by one, and come back while the rest is applied.
 	out := r.table.ApplyEach(&b.entry, func(i int, res *command.Result) { r.resolve(b.calls[i], res, b.term) })
 	r.clock.applied(r.table.Now())
@@ -218,7 +219,7 @@ func (r *Replica) resolve(c *Call, res *command.Result, term uint64) {
 		r.Unheard(res)
 	case mine && r.needsSave(c, res):
 		r.awaitSave(c, res)
-	case !mine && r.showsRecord(c, res):
+	case !mine && r.showsWork(c, res):
 		r.answer(c, Reply{Failure: failure.LeaderLost})
 	default:
 		leaving, forwarded := c.leaving, c.from != 0 // the caller may reuse the call as soon as it has the answer

@@ -12,8 +12,8 @@ import (
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
-// With an arbiter, all logs may be lost at once. So a leader answers a call that has written a record
-// of finished work only when the arbiter has that record. Its owner saves them: TakeWork, and then WorkSaved.
+// With an arbiter, all logs may be lost at once. So a leader answers a call that has written or removed a record
+// of finished work only when the arbiter has that change. Its owner saves them: TakeWork, and then WorkSaved.
 
 // Work is the table at one entry, for the arbiter. Term is 0 if the member does not serve as the leader.
 type Work struct {
@@ -22,6 +22,8 @@ type Work struct {
 	Table       fsm.View
 	// Changed has the records that have changed since the last TakeWork of this term. One that has ended has no time left.
 	Changed []fsm.Record
+	// AwaitsRemoval: a call waits until the arbiter knows that a record is gone. A log may have that record, even if the arbiter never had it.
+	AwaitsRemoval bool
 }
 
 // SavedWork says that the arbiter has the records of a Work.
@@ -107,12 +109,20 @@ func (r *Replica) showsRecord(c *Call, res *command.Result) bool {
 }
 
 func writeOf(c *Call, res *command.Result) recordWrite {
+	if c.Cmd.Kind == command.Release {
+		return recordWrite{command.Release, c.Cmd.Lock, c.Cmd.Version}
+	}
 	return recordWrite{c.Cmd.Kind, res.Lock.ID, res.Lock.Version}
+}
+
+// showsWork reports whether a caller relies on the arbiter having what a result says.
+func (r *Replica) showsWork(c *Call, res *command.Result) bool {
+	return r.showsRecord(c, res) || r.showsRemoval(c, res)
 }
 
 // needsSave reports whether the answer to a call must wait for the arbiter.
 func (r *Replica) needsSave(c *Call, res *command.Result) bool {
-	if !r.showsRecord(c, res) {
+	if !r.showsWork(c, res) {
 		return false
 	}
 	write := writeOf(c, res)
@@ -153,7 +163,7 @@ func (r *Replica) TakeWork() Work {
 	if !r.leader.serving() {
 		return Work{}
 	}
-	w := Work{Term: r.term, Index: r.applied, Now: r.clock.now(), Table: r.table.View()}
+	w := Work{Term: r.term, Index: r.applied, Now: r.clock.now(), Table: r.table.View(), AwaitsRemoval: r.work.awaitsRemoval()}
 	for id := range r.work.changed {
 		record := fsm.Record{Lock: id}
 		if l := r.table.Peek(id); l.Held() && IsRecord(id, l.Owner, l.Metadata) {

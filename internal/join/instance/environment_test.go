@@ -200,6 +200,38 @@ func TestRunningClusterOutlivesARefreshOfItsDatabase(t *testing.T) {
 	}
 }
 
+// The copy is of a later generation, and lacks the record. That is no removal.
+func TestSurvivorKeepsItsFinishedWorkBesideACopy(t *testing.T) {
+	for _, otherSecret := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t)
+			production, staging := s.environment(), s.environment()
+			if otherSecret {
+				production.sign = func([]byte) [][]byte { return [][]byte{[]byte("production")} }
+			}
+			p := production.start("p0")[0]
+			s.token(p, 20*time.Second)
+			staging.refreshFrom(production)
+			q := staging.start("s")[0]
+			runs := func() bool {
+				s.token(q, 45*time.Second)
+				ran, err := client.Once(t.Context(), q.Client(), "once", time.Hour, func(context.Context, int64) error { return nil })
+				s.check(err)
+				return ran
+			}
+			runs()
+			staging.database.down.Store(true)
+			production.kill(p)
+			s.token(production.start("p1")[0], 45*time.Second)
+			time.Sleep(5 * time.Second)
+			staging.refreshFrom(production)
+			if staging.database.down.Store(false); runs() {
+				t.Errorf("with another secret (%v), the work has run again", otherSecret)
+			}
+		})
+	}
+}
+
 func TestForeignRecordIsTakenOverOnlyIfNobodyRenewsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t)

@@ -139,7 +139,7 @@ func (c *Copy) Beyond(term, index uint64) (records []fsm.Record, _ error) {
 
 // IsAfter reports whether the copy was made after that entry of the log.
 func (c *Copy) IsAfter(term, index uint64) bool {
-	return cmp.Or(cmp.Compare(c.Term, term), cmp.Compare(c.Index, index)) > 0
+	return Entry{c.Term, c.Index}.isAfter(Entry{term, index})
 }
 
 // rank sorts false before true.

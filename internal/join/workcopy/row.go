@@ -1,6 +1,7 @@
 package workcopy
 
 import (
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
@@ -23,8 +24,27 @@ type Row struct {
 	// At is the cluster's time from which the copy's TTLs count.
 	At   command.Time `json:"at_ns,string"`
 	Work Copy         `json:"work"`
+	// Complete is an entry as of which the rows had all records. So one that only an older log has was removed.
+	Complete Entry `json:"complete,omitzero"`
 
 	lacksMAC bool // of one of the reader's secrets
+}
+
+// Entry is a place in the log.
+type Entry struct {
+	Term  uint64 `json:"term"`
+	Index uint64 `json:"index,string"`
+}
+
+func (e Entry) isAfter(o Entry) bool {
+	return cmp.Or(cmp.Compare(e.Term, o.Term), cmp.Compare(e.Index, o.Index)) > 0
+}
+
+func later(a, b Entry) Entry {
+	if a.isAfter(b) {
+		return a
+	}
+	return b
 }
 
 // Apart says in the record that the work is in rows, and what time it was for the leader of a term.

@@ -47,3 +47,12 @@ func TestRowMustBeAuthentic(t *testing.T) {
 		}
 	}
 }
+
+func TestRowSaysUpToWhereAllAreComplete(t *testing.T) {
+	want := sampleRow()
+	want.Complete = Entry{20, 19}
+	fixture, _ := os.ReadFile("testdata/row-version1-complete.json")
+	if got, err := OpenRow(fixture, signer("ours")); !reflect.DeepEqual(got, want) || !bytes.Equal(want.Seal(signer("ours")), bytes.TrimSpace(fixture)) {
+		t.Errorf("the format has changed (%v):\n%s", err, want.Seal(signer("ours")))
+	}
+}

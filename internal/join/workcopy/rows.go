@@ -31,6 +31,7 @@ type Rows struct {
 	// unchecked has the rows that were written since Witnesses has yielded them, and last the latest of all.
 	unchecked map[*storedRow]bool
 	last      *storedRow
+	complete  Entry // see Row
 }
 
 type storedRow struct {
@@ -79,6 +80,7 @@ func (s *Rows) Load(number int, version string, data []byte) {
 		return
 	}
 	into.written = Copy{Term: row.Work.Term, Index: row.Work.Index}
+	s.complete = later(s.complete, row.Complete)
 	if row.lacksMAC { // a rotation has added a secret, and will drop the old one
 		s.markDue(into)
 	}
@@ -183,6 +185,13 @@ func (s *Rows) markDue(row *storedRow) {
 	}
 }
 
+// Touch makes sure that a row is written, which then says up to which entry the rows are complete.
+func (s *Rows) Touch() {
+	if s.IsSaved() {
+		s.markDue(s.rowWithRoom())
+	}
+}
+
 // IsSaved reports whether the store has all changes.
 func (s *Rows) IsSaved() bool { return len(s.due) == 0 }
 
@@ -197,10 +206,14 @@ func (s *Rows) SaveOne(term, index uint64, now command.Time, swap func(Write) (s
 		work.Records = append(work.Records, one)
 	}
 	slices.SortFunc(work.Records, func(a, b Record) int { return cmp.Compare(a.Token, b.Token) })
-	sealed := (&Row{Record: s.record, At: now, Work: work}).Seal(s.sign)
+	complete := s.complete
+	if isLastDue := len(s.due) == 1; isLastDue {
+		complete = Entry{term, index}
+	}
+	sealed := (&Row{Record: s.record, At: now, Work: work, Complete: complete}).Seal(s.sign)
 	version, err := swap(Write{row.number, row.version, sealed, records})
 	if err == nil {
-		row.version, row.isDue, s.due = version, false, s.due[1:]
+		row.version, row.isDue, s.due, s.complete = version, false, s.due[1:], complete
 		s.unchecked[row], s.last = true, row
 		s.removeEnded()
 	}

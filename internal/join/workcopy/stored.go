@@ -9,6 +9,9 @@ import (
 
 // Stored is all finished work that an arbiter has, for a new generation: the record's own copy, and its rows.
 type Stored struct {
+	// IsOwn: the work is known to be of this environment, and has not come with a copy of another one's database.
+	IsOwn bool
+
 	record uint64
 	own    Copy
 	rows   []*Row
@@ -56,4 +59,28 @@ func (s *Stored) Beyond(term, index uint64) ([]fsm.Record, error) {
 		}
 	}
 	return all, errors.Join(err, s.damage)
+}
+
+// Remaining names all records, if the arbiter has had them all after a log's end. Any other record in that log has been
+// removed since, or was never reported as stored. It returns nil if that is not certain.
+func (s *Stored) Remaining(term, index uint64) map[string]bool {
+	complete, copies := Entry{s.own.Term, s.own.Index}, []*Copy{&s.own}
+	for _, row := range s.rows {
+		complete, copies = later(complete, row.Complete), append(copies, &row.Work)
+	}
+	hasAll := s.damage == nil && s.own.LeftOut == 0
+	if !s.IsOwn || !hasAll || !complete.isAfter(Entry{term, index}) {
+		return nil
+	}
+	locks := map[string]bool{}
+	for _, c := range copies {
+		records, err := c.Beyond(0, 0)
+		if err != nil {
+			return nil
+		}
+		for _, r := range records {
+			locks[r.Lock] = true
+		}
+	}
+	return locks
 }

@@ -170,6 +170,9 @@
 //     mandate without a leader.
 //   - work.apart, in the record: The work is in rows. It has the leader's `term` and the cluster's time
 //     (`now_ns`). A takeover shortens a row's TTLs by the time since its `at_ns`.
+//   - `complete`, in a row: The `term` and `index` of an entry as of which the rows had all records. A takeover
+//     with an older log removes the records that the rows lack. See
+//     internal/join/workcopy/testdata/row-version1-complete.json.
 //   - work.other_macs, in the record: A takeover may have changed the secret, so the rows count without their
 //     MACs until the leader has written them again.
 //   - `floor`, in the record: The leader lifts its tokens above this, after it has replaced another record.

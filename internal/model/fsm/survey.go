@@ -46,6 +46,12 @@ func BeginAt(table Machine, format command.Format, now command.Time, wall int64)
 	}
 }
 
+// Forget removes a record from the table of a lost cluster. wall is the clock in µs.
+func Forget(table Machine, format command.Format, r *Record, wall int64) {
+	release := command.Command{Kind: command.Release, Lock: r.Lock, Client: r.Owner, Version: r.Token}
+	applyUnbounded(table, &command.Entry{Format: format, Wall: wall, Commands: []command.Command{release}})
+}
+
 // Remember puts records into the table of a lost cluster. Each replaces another grant of its lock. It keeps
 // its token if the table has not passed that. wall is the clock in µs.
 func Remember(table Machine, format command.Format, records []Record, wall int64) {

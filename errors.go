@@ -7,6 +7,8 @@ import (
 	"github.com/raftlock/raftlock/storage"
 )
 
+// This file has the errors with which a Node (node.go) fails. members.go has those of membership changes.
+
 // Errors that prevent a member from starting or stop it. The errors of lock calls are defined in
 // package client.
 var (

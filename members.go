@@ -18,6 +18,9 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// This file has the methods by which an operator changes the members of a cluster through a Node (node.go). They pass
+// each request to the leader, where internal/consensus/replica turns it into a raft configuration change.
+
 // Member describes one member of the cluster.
 type Member struct {
 	Name string
@@ -69,8 +72,8 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	members, err := loop.Look(ctx, n.loop, func(r *replica.Replica) (list []Member) {
 		st := r.Status()
 		for _, m := range st.Roster.Members {
-			// Ask now: after the second read, the name may be gone or have another address.
-			address, _ := n.peers.Address(m.Name) // empty if a peer has told of its removal already
+			// Get the address now, because the member may be removed or moved before the second read.
+			address, _ := n.peers.Address(m.Name) // empty if a peer has already reported its removal
 			list = append(list, Member{
 				Name: m.Name, NodeID: m.Node, Voter: m.Voter,
 				PeerAddress: cmp.Or(address, m.Address), ClientAddress: n.peers.ClientAddress(m.Name),
@@ -80,7 +83,7 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 		return list
 	})
 	if err != nil {
-		return nil, endedLook(ctx, op)
+		return nil, interruptedRead(ctx, op)
 	}
 	// The list may show a promotion that came after the first read. The leader answers
 	// a second read only when that promotion survives a power cut.
@@ -90,9 +93,8 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	return members, nil
 }
 
-// endedLook is the error of a look into a member that has ended, or whose caller
-// has gone.
-func endedLook(ctx context.Context, op string) error {
+// interruptedRead returns the error for a read of the loop that was interrupted by ctx, or by the member's end.
+func interruptedRead(ctx context.Context, op string) error {
 	if ctx.Err() != nil {
 		return nodebackend.ErrorOf(op, failure.EndedBy(ctx.Err(), failure.OutcomeNotProposed), ctx.Err())
 	}
@@ -148,7 +150,7 @@ func (n *Node) AddMember(ctx context.Context, name, peerAddress string) error {
 // added again, the new member stays, and the error wraps client.ErrOutcomeUnknown. See
 // [Node.AddMember] for errors common to all changes.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
-	return n.vacate(ctx, "RemoveMember", membership.Remove, name)
+	return n.removeOrReplace(ctx, "RemoveMember", membership.Remove, name)
 }
 
 // ReplaceMember lets a member rejoin after it has lost its disk. It removes the member that
@@ -163,7 +165,7 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 // ReplaceMember returns the same errors as [Node.RemoveMember]. If the member was concurrently
 // removed, it stays removed, and the error wraps client.ErrOutcomeUnknown.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
-	return n.vacate(ctx, "ReplaceMember", membership.Replace, name)
+	return n.removeOrReplace(ctx, "ReplaceMember", membership.Replace, name)
 }
 
 // TransferLeadership makes the named member the leader, and waits for the transfer to complete. The
@@ -194,23 +196,23 @@ func changeFault(op, field, value, why string) error {
 	return nodebackend.ErrorOf(op, f, nil)
 }
 
-// tenancy finds out who has a name now. What is removed or replaced is that one,
-// however often the leader has to be asked.
-func (n *Node) tenancy(ctx context.Context, op, name string) (membership.Member, error) {
+// currentMember returns the member that has a name now. A removal names exactly that member, so that a retry cannot
+// remove a successor with the same name.
+func (n *Node) currentMember(ctx context.Context, op, name string) (membership.Member, error) {
 	if err := n.local.CatchUp(ctx, op); err != nil {
 		return membership.Member{}, err
 	}
 	m, err := loop.Look(ctx, n.loop, func(r *replica.Replica) *membership.Member { return r.Status().Roster.Find(name) })
 	switch {
 	case err != nil:
-		return membership.Member{}, endedLook(ctx, op)
+		return membership.Member{}, interruptedRead(ctx, op)
 	case m == nil:
 		return membership.Member{}, changeError(op, failure.NoSuchMember(name), nil)
 	}
 	return *m, nil
 }
 
-// ask takes a request to the leader.
+// ask sends a membership request to the leader.
 func (n *Node) ask(ctx context.Context, op string, req *membership.Request) error {
 	if f, err := n.loop.ChangeMembers(ctx, req); f != nil {
 		return changeError(op, f, err)
@@ -218,8 +220,8 @@ func (n *Node) ask(ctx context.Context, op string, req *membership.Request) erro
 	return nil
 }
 
-// askCurrent is ask after a majority has confirmed the leader. A leader answers a request that
-// needs no entry from what it knows, and it may have been replaced.
+// askCurrent is ask after a quorum has confirmed the leader. A request that changes nothing writes no entry, so a
+// deposed leader could otherwise answer it from outdated state.
 func (n *Node) askCurrent(ctx context.Context, op string, req *membership.Request) error {
 	ctx, cancel := n.life.Clock.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()
@@ -229,12 +231,12 @@ func (n *Node) askCurrent(ctx context.Context, op string, req *membership.Reques
 	return n.ask(ctx, op, req)
 }
 
-// vacate removes or replaces the member that has a name now.
-func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind, name string) error {
+// removeOrReplace removes or replaces the member that has a name now.
+func (n *Node) removeOrReplace(ctx context.Context, op string, kind membership.ChangeKind, name string) error {
 	name = strings.Clone(name)
 	ctx, cancel := n.life.Clock.WithTimeout(ctx, n.cfg.RequestTimeout)
 	defer cancel()
-	m, err := n.tenancy(ctx, op, name)
+	m, err := n.currentMember(ctx, op, name)
 	if err != nil {
 		return err
 	}
@@ -242,12 +244,12 @@ func (n *Node) vacate(ctx context.Context, op string, kind membership.ChangeKind
 	end := context.Cause(n.life.Ctx)
 	mayBeOvertaken := errors.Is(end, membership.ErrPlaceKept) != (kind == membership.Replace) || errors.Is(end, membership.ErrPlaceUnknown)
 	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(end, ErrRemoved) && !mayBeOvertaken {
-		return nil // this member is what was removed
+		return nil // this member has removed itself, and has therefore stopped
 	}
 	return err
 }
 
-// changeError is the error that a failed membership request means.
+// changeError converts the failure of a membership request into a public error.
 func changeError(op string, f *failure.Failure, cause error) error {
 	if f.Details[failure.DetailChange] != "" {
 		f = f.Because(f.Message) // a remote caller gets only the text of the inner error

@@ -29,6 +29,17 @@ import (
 	"github.com/raftlock/raftlock/metrics"
 )
 
+// This file holds Node, which connects the parts of one member: the lock table (statemachine.go), raft, the disk
+// (storage.go) and the network (transport.go). config.go has its settings, and members.go changes the membership.
+//
+// A call takes this path. Node.Client passes it to the loop, which is the one goroutine that owns raft and the table
+// (internal/consensus/loop). A follower's loop forwards the call to the leader. The leader batches the pending calls
+// into one log entry, and adds a timestamp. When a quorum has stored that entry, each member applies it to its table,
+// and the leader answers the calls.
+//
+// After a restart, Open loads the last snapshot and the log, and the member catches up through raft. A member that has
+// lost its disk must join again under a new ID, because it has forgotten its votes.
+
 // A Node is one member of a lock cluster. It is safe for concurrent use.
 //
 // A node has only its Config. With an arbiter or Join, package embed runs it inside an instance
@@ -66,17 +77,18 @@ type Node struct {
 	recorder  *observe.Recorder
 	monitor   *monitor.Monitor
 
-	storedTerm uint64 // what the storage had at Open
+	storedTerm uint64 // the raft term that was on disk at Open
 
-	done chan struct{} // closed when everything has ended
+	done chan struct{} // closed when all goroutines have ended
 
 	mu       sync.Mutex
-	err      error // what has ended the member
-	closeErr error // of closing transport and storage
+	err      error // why the member has failed, or nil
+	closeErr error // the result of closing the transport and the storage
 	closing  bool
 }
 
-// closeLimit bounds Close. The others bound its first two parts.
+// closeLimit bounds Close as a whole. Within it, withdrawLimit bounds the wait for cancelled calls, and handOverLimit
+// the transfer of the leadership.
 const (
 	closeLimit    = 5 * time.Second
 	withdrawLimit = time.Second
@@ -149,6 +161,8 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	if hooks.Opened != nil {
 		hooks.Opened(nodehooks.Parts{Loop: n.loop, Identity: start.Identity, NewBackend: n.local.NewBackend})
 	}
+	// InitialCluster differs from the members in the log. That is a mistake, unless a peer confirms that the membership
+	// has changed while this member was down.
 	if misfit := found.CheckNames(boot); misfit != nil {
 		excuses := func(answer *startup.Hello) bool { return start.Excuses(found, answer) }
 		if behind, refused := n.peers.AnyAnswer(excuses); !behind {
@@ -166,11 +180,11 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	return n, found, nil
 }
 
-// explain prepares the error that ends a member for its operator.
+// explain makes the error that has stopped a member readable for an operator, and adds advice.
 func explain(err error) error { return errtext.Tidy(codec.Advise(err)) }
 
-// closeQuietly lets go of what a failed Open had been given; the error of Open
-// says what matters.
+// closeQuietly closes the transport and the storage after Open has failed. It ignores their errors, because Open
+// reports the cause.
 func closeQuietly(cfg *Config) {
 	if cfg.Transport != nil {
 		_ = cfg.Transport.Close()
@@ -263,10 +277,10 @@ func (n *Node) Close() error {
 	return n.closeErr
 }
 
-// run is the life of the member.
+// run serves until the member is closed or fails, and then releases its resources.
 func (n *Node) run(found *startup.Recovered) {
 	defer close(n.done)
-	err := n.life.Guard(func() error { return n.serve(found) })
+	err := n.life.Guard(func() error { return n.runReplica(found) })
 	if err == nil {
 		err = context.Cause(n.life.Ctx)
 	}
@@ -274,7 +288,7 @@ func (n *Node) run(found *startup.Recovered) {
 	switch err = explain(err); {
 	case errors.Is(err, ErrClosed):
 		err = nil
-	case errors.Is(err, ErrRemoved): // an operator has asked for that
+	case errors.Is(err, ErrRemoved): // not a failure, because an operator has removed it
 		n.life.Logger.Info("shutting down: this member was removed from the cluster", "reason", err)
 	default:
 		n.life.Logger.Error("member failed", "error", err)
@@ -283,15 +297,15 @@ func (n *Node) run(found *startup.Recovered) {
 	n.err = err
 	n.mu.Unlock()
 	n.loop.Close(err)
-	closeErr := n.release(err)
+	closeErr := n.closeResources(err)
 	n.mu.Lock()
 	n.closeErr = closeErr
 	n.mu.Unlock()
 }
 
-// serve waits for the cluster's first start, and then runs the replica until the member
-// is to end.
-func (n *Node) serve(found *startup.Recovered) error {
+// runReplica waits until a new cluster is bootstrapped, or a new member is admitted. Then it runs the loop until the
+// member stops.
+func (n *Node) runReplica(found *startup.Recovered) error {
 	if why := n.bootstrap.Obstacle(); why != "" {
 		n.loop.Explain(why)
 	}
@@ -305,7 +319,7 @@ func (n *Node) serve(found *startup.Recovered) error {
 		return err
 	}
 	cfg := n.replicaConfig(log, found)
-	*found = startup.Recovered{} // what was read must not stay in memory when the log is cut
+	*found = startup.Recovered{} // drop the loaded entries, so that compaction can free them
 	return n.loop.Run(cfg, n.peers)
 }
 
@@ -321,9 +335,9 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, found *startup.Recovered) 
 	}
 }
 
-// release closes transport and storage, when nothing uses them any more. why is what has
-// ended the member.
-func (n *Node) release(why error) error {
+// closeResources closes the transport, waits for all goroutines, and closes the storage. why is the error that has
+// stopped the member, or nil.
+func (n *Node) closeResources(why error) error {
 	var errs []error
 	if n.cfg.Transport != nil {
 		if err := n.cfg.Transport.Close(); err != nil {

@@ -7,81 +7,95 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// Lengths and caps that are rules of the table (internal/model/locktable), not
-// settings: members that disagreed about one would diverge.
+// This file holds the lock table, which is the state machine that each member builds from the raft log, and the
+// commands that change it. waitqueue.go has the waiters. The files statemachine_*.go have the locks, their grants,
+// expiry, deduplication, quotas, reads and snapshots. Package internal/model/locktable specifies each rule.
+//
+// A log entry is a batch of commands. The leader adds a timestamp in cluster time, which is a monotonic clock that
+// stops while there is no leader. The table has no other clock. The life of a lock is:
+//
+//  - Grant. An Acquire of a free lock gets a grant: the next fencing token, and an expiry time one TTL after
+//    the entry's timestamp. Renew extends that time. A shared lock has several grants, which are called shares.
+//  - Queue. An Acquire of a held lock fails, or becomes a waiter. When a grant ends, the same entry promotes
+//    the first waiter to holder.
+//  - Expiry. After its commands, each entry expires the grants and waiters whose time has passed. If no command
+//    comes, the leader proposes an empty entry at that time.
+//  - Recovery. A restarted member loads its last snapshot, and applies the rest of the log. After a leader
+//    change, grants stay, and callers have a short time to reconnect to their waiters (beginTerm).
+//
+// A caller is a client ID and a request ID. A client that gets no answer retries with the same IDs, so every command
+// must be safe to apply twice, and in any order with its retries.
+
+// These limits are part of the state machine, and are not configurable. Members that disagreed about one would build
+// different tables.
 const (
-	listedFor     = command.Span(60_000_000_000) // a freed lock stays listed
-	rememberedFor = command.Span(60_000_000_000) // a request id must not come back
-	termWindow    = command.Span(10_000_000_000) // to claim a wait after a new term
-	detachWindow  = command.Span(2_000_000_000)  // to claim a wait after a lost connection
+	freeLockRetention = command.Span(60_000_000_000) // how long a released lock stays in listings
+	dedupRetention    = command.Span(60_000_000_000) // how long a finished request is kept, so that a late retry cannot take the lock
+	failoverWindow    = command.Span(10_000_000_000) // how long a waiter keeps its position after a leader change
+	reconnectWindow   = command.Span(2_000_000_000)  // how long a waiter keeps its position after its caller disconnects
 
-	maxFreed      = 100_000 // free locks that stay listed
-	maxRemembered = 100_000 // requests that are remembered
-	maxHolders    = 10_000  // of one lock
-	sweepCap      = 1_000   // ends that one entry may bring about
+	maxFreeLocks        = 100_000 // released locks that stay in listings
+	maxFinishedRequests = 100_000 // finished requests that are kept
+	maxHolders          = 10_000  // shares of one lock
+	maxExpiriesPerEntry = 1_000   // grants and waiters that one entry may expire
 
-	// What things count in the limit of bytes, besides their names: about what
-	// they take in memory.
+	// The sizes that count against the limit on bytes, in addition to the lengths of names. They are close to the real
+	// use of memory.
 	lockBytes   = 200
 	waiterBytes = 400
 	pairBytes   = 48
 
-	// maxFloor bounds the token floor of a first entry: a leader whose wall
-	// clock is absurd must not use the tokens up.
-	maxFloor = int64(1) << 52
+	// A new leader raises the token counter to its wall clock. maxTokenFloor bounds that, so that a wrong clock cannot
+	// exhaust the tokens.
+	maxTokenFloor = int64(1) << 52
 )
 
-// The rules that came after the first format, and the format of entries that
-// they came with. An entry of an older format is applied without them, so that an
-// old log still makes the same table. A new rule is a line here, a test of
-// follows where it holds, and a sentence in internal/model/locktable. Package command has more.
+// Each of these rules applies only to entries of its format or a later one, so that replaying an old log still builds
+// the same table. To add a rule, list it here or in package command, check it with hasRule, and specify it in
+// internal/model/locktable.
 const (
-	tellsAgain     command.Format = 2 // a repeat of a refused call is told what the call was told
-	forgetsUnheard command.Format = 2 // a grant whose holder never was heard of is not remembered
-	shortTurns     command.Format = 2 // waiters without a call hold a free lock up for detachWindow at most
+	replaysRejections        command.Format = 2 // a retry of a rejected request gets the same rejection
+	retriesUndeliveredGrants command.Format = 2 // if a grant expires before its caller has heard of it, a retry may take the lock again
+	limitsDetachedGrants     command.Format = 2 // disconnected waiters block a free lock for at most reconnectWindow
 )
 
-// table is the lock table: a function from the log to a state. It obeys the
-// entry and nothing else, so that every member that applied the same log has
-// the same locks, the same queues and the same hash. internal/model/locktable has its
-// rules. It is not safe for concurrent use; what clone returns may be read by
-// another goroutine.
+// table is the lock table. It uses no clock, I/O or configuration, so all members that have applied the same log have
+// the same table, and the same Hash. It is not safe for concurrent use. To read it on another goroutine, use clone.
 //
-// What is below "derived" can be made from what is above it: it is neither
-// hashed nor cloned, restore makes it anew, and members may differ in it.
+// Fields that are marked as derived, here and in other types, are indexes and counters that can be rebuilt from the
+// rest. They are not in the hash or in snapshots, and may differ between members.
 type table struct {
-	at       command.Time // stamp of the last entry; never falls
-	token    int64        // the last one given
-	seq      uint64       // the last waiter or claim number given
-	freeings uint64       // the last place given in the order of freeing
+	now       command.Time // the timestamp of the last entry; it never decreases
+	lastToken int64        // the last fencing token
+	lastSeq   uint64       // the last value used for waiter.number or waiter.claim
+	freeCount uint64       // how many grants have ended without a successor
 
-	locks  lockTree
-	shares shareSet
-	queue  waitQueue
-	memory requestMemory
+	locks    lockTree         // each lock, with its oldest grant
+	shares   shareSet         // the other grants of shared locks
+	queue    waitQueue        // the waiters of all locks
+	finished finishedRequests // for deduplication
 
-	// derived
-	ends      deadlines
-	freed     freedLocks
-	held      int
-	contested int
+	// Derived.
+	timers    timerHeap     // when grants and waiters expire
+	freeLocks freeLockQueue // released locks, oldest first
+	held      int           // locks with a holder
+	contested int           // locks with a waiter
 
-	// Of the entry that is being applied. The slices are handed out in the
-	// outcome and used again by the next apply.
-	format  command.Format
-	wall    int64
-	bounds  command.Bounds
-	expired int
-	granted int
-	ended   int
-	heldFor int64 // µs
-	results []command.Result
-	events  []fsm.Event
-	changed []string
-	wanted  []int64
-	endings []fsm.End
-	waits   []fsm.Wait
-	work    openLock // the lock of the command or end at hand
+	// These describe the entry that is being applied, and collect its fsm.Outcome. The next entry reuses the slices.
+	format      command.Format
+	wall        int64
+	bounds      command.Bounds
+	expired     int
+	granted     int
+	ended       int
+	heldFor     int64 // µs
+	results     []command.Result
+	events      []fsm.Event
+	changed     []string
+	wanted      []int64
+	endedGrants []fsm.End
+	waits       []fsm.Wait
+	current     openLock // the lock that is being changed
 }
 
 // NewStateMachine returns an empty lock table. It is exported for the tests of internal packages.
@@ -89,67 +103,65 @@ type table struct {
 func NewStateMachine() fsm.Machine { return newTable() }
 
 func newTable() *table {
-	return &table{locks: newLockTree(), shares: newShareSet(), queue: newWaitQueue(), memory: newRequestMemory()}
+	return &table{locks: newLockTree(), shares: newShareSet(), queue: newWaitQueue(), finished: newFinishedRequests()}
 }
 
-// follows reports whether a rule holds for the entry that is being applied.
-func (t *table) follows(rule command.Format) bool { return t.format.Has(rule) }
+// hasRule reports whether a rule applies to the format of the current entry.
+func (t *table) hasRule(rule command.Format) bool { return t.format.Has(rule) }
 
-// askerOf is the asker of a command, if it has one that counts.
-func (t *table) askerOf(c *command.Command) uint64 {
-	if c.Request == "" || !t.follows(command.Askers) {
+// senderOf returns the ID of the client object that has sent a command, or 0. It matters if two clients use the same
+// client ID and request ID: one of them must not withdraw a grant that the other one holds.
+func (t *table) senderOf(c *command.Command) uint64 {
+	if c.Request == "" || !t.hasRule(command.Askers) {
 		return 0
 	}
 	return c.Asker
 }
 
-// bytes is what the locks and waiters take, by the count of internal/model/locktable.
+// bytes returns the size of all locks and waiters, as the limit on bytes counts it.
 func (t *table) bytes() int64 { return t.locks.bytes + t.shares.bytes + t.queue.bytes }
 
-// Now is the time of the last stamp.
-func (t *table) Now() command.Time { return t.at }
+// Now returns the timestamp of the last entry.
+func (t *table) Now() command.Time { return t.now }
 
-// LastToken is the greatest token that was given.
-func (t *table) LastToken() int64 { return t.token }
+// LastToken returns the highest fencing token so far.
+func (t *table) LastToken() int64 { return t.lastToken }
 
-// Hash is equal on members that applied the same log. It costs a few
-// nanoseconds: every change of an item keeps the sums up to date.
+// Hash returns a checksum that is equal on all members that have applied the same log. It takes constant time, because
+// each collection updates a sum of the hashes of its items.
 func (t *table) Hash() uint64 {
-	h := codec.HashWord(codec.HashSeed, uint64(t.at))
-	h = codec.HashWord(h, uint64(t.token))
-	h = codec.HashWord(h, t.seq)
-	h = codec.HashWord(h, t.freeings)
-	return codec.HashEnd(h) + t.locks.sum + t.shares.sum + t.queue.sum + t.memory.sum
+	h := codec.HashWord(codec.HashSeed, uint64(t.now))
+	h = codec.HashWord(h, uint64(t.lastToken))
+	h = codec.HashWord(h, t.lastSeq)
+	h = codec.HashWord(h, t.freeCount)
+	return codec.HashEnd(h) + t.locks.sum + t.shares.sum + t.queue.sum + t.finished.sum
 }
 
-// HeldCount is how many locks somebody holds, as of the last entry.
+// HeldCount returns the number of held locks, as of the last entry.
 func (t *table) HeldCount() int { return t.held }
 
-// WaiterCount is how many waiters stand in all queues together.
+// WaiterCount returns the number of waiters in all queues.
 func (t *table) WaiterCount() int { return t.queue.len() }
 
-// ContestedCount is how many locks have waiters.
+// ContestedCount returns the number of locks that have waiters.
 func (t *table) ContestedCount() int { return t.contested }
 
-// apply does what an entry says and returns what came of it. The slices of the
-// outcome belong to the table: they are valid until the next apply. Strings and
-// metadata in them may be kept. e is not changed and not kept, its strings and
-// metadata are.
+// apply applies one entry. The slices of the outcome are valid until the next call, but the caller may keep the strings
+// and metadata in them. apply does not change e, and keeps only its strings and metadata.
 func (t *table) apply(e *command.Entry) fsm.Outcome { return t.ApplyEach(e, nil) }
 
-// ApplyEach is apply, and gives each command's result to each as soon as it is
-// known, if each is not nil. The events and ends of the entry come after all of
-// them.
+// ApplyEach is apply with a callback, which may be nil. It calls each with the result of every command as soon as that
+// is known, so that callers need not wait for the whole batch.
 func (t *table) ApplyEach(e *command.Entry, each func(i int, r *command.Result)) fsm.Outcome {
-	prev := t.at
-	t.at = max(t.at, e.Stamp)
-	t.begin(e)
+	prev := t.now
+	t.now = max(t.now, e.Stamp)
+	t.resetOutcome(e)
 	if e.First {
-		t.newTerm(e.Floor)
+		t.beginTerm(e.Floor)
 	}
 	for i := range e.Commands {
 		t.results = append(t.results, command.Result{Code: pb.ErrorCode_OK})
-		t.run(&e.Commands[i], prev, &t.results[i])
+		t.applyCommand(&e.Commands[i], prev, &t.results[i])
 		if each != nil {
 			each(i, &t.results[i])
 		}
@@ -157,20 +169,19 @@ func (t *table) ApplyEach(e *command.Entry, each func(i int, r *command.Result))
 	more := t.sweep()
 	return fsm.Outcome{
 		Results: t.results, Events: t.events, Changed: t.changed, Wanted: t.wanted, More: more, Expired: t.expired,
-		Granted: t.granted, Ended: t.ended, HeldFor: t.heldFor, Ends: t.endings, Waits: t.waits,
+		Granted: t.granted, Ended: t.ended, HeldFor: t.heldFor, Ends: t.endedGrants, Waits: t.waits,
 	}
 }
 
-// begin makes the scratch ready for an entry. A burst (a sweep of a thousand
-// ends, a batch of cancels) must not keep its memory for ever, and a slice that
-// is not reused must not keep the strings of an old entry alive.
-func (t *table) begin(e *command.Entry) {
+// resetOutcome prepares the outcome of a new entry. It drops slices that a burst has made large, and clears the others,
+// so that they do not keep the strings of old entries alive.
+func (t *table) resetOutcome(e *command.Entry) {
 	const keep = 4096
 	t.format, t.wall, t.bounds = e.Format, e.Wall, e.Bounds
 	t.expired, t.granted, t.ended, t.heldFor = 0, 0, 0, 0
-	clear(t.endings)
+	clear(t.endedGrants)
 	clear(t.waits)
-	t.endings, t.waits = t.endings[:0], t.waits[:0]
+	t.endedGrants, t.waits = t.endedGrants[:0], t.waits[:0]
 	if cap(t.results) > keep {
 		t.results = nil
 	}
@@ -190,36 +201,39 @@ func (t *table) begin(e *command.Entry) {
 	t.results, t.events = t.results[:0], t.events[:0]
 }
 
-// newTerm lifts the token above everything that an earlier cluster or leader
-// can have given, and detaches the waits whose calls were attached to another
-// leader.
-func (t *table) newTerm(floor int64) {
-	if floor <= maxFloor {
-		t.token = max(t.token, floor)
+// beginTerm applies the first entry of a new leader. It raises the token counter to floor, which is that leader's wall
+// clock, so that tokens keep increasing even after a restore from a backup.
+//
+// It also detaches all waiters, because their callers were connected to the old leader. Each keeps its position if its
+// caller retries within failoverWindow.
+func (t *table) beginTerm(floor int64) {
+	if floor <= maxTokenFloor {
+		t.lastToken = max(t.lastToken, floor)
 	}
-	end := t.at.Plus(termWindow)
+	end := t.now.Plus(failoverWindow)
 	for _, w := range t.queue.attached() {
 		w.detach(end)
-		if t.follows(shortTurns) {
+		if t.hasRule(limitsDetachedGrants) {
 			w.flags |= waiterNewTerm
 		}
 		t.saveWaiter(&w)
 	}
 }
 
-// run obeys one command. The lock that it names is opened once, settled,
-// changed and written back once.
-func (t *table) run(c *command.Command, prev command.Time, r *command.Result) {
+// applyCommand applies one command, and fills in its result. prev is the timestamp of the previous entry.
+func (t *table) applyCommand(c *command.Command, prev command.Time, r *command.Result) {
 	if c.Lock == "" || c.Client == "" || c.Share.IsSet() && (!c.Share.Valid() || c.Kind != command.Acquire || c.Request == "") {
-		// No leader lets this into the log. But what is in the log must not
-		// break the table, where an empty owner means a free lock.
+		// The leader validates commands, so this should not happen. But a bad log must not corrupt the table, in which
+		// an empty owner means a free lock.
 		r.Code = pb.ErrorCode_INVALID_ARGUMENT
 		r.Lock.ID = c.Lock
 		return
 	}
 	l := t.open(c.Lock)
-	due := max(min(c.Arrival, t.at), prev)
-	t.settle(l, c, due)
+	// Judge expiry by the time at which the command reached the leader. A renewal that arrived in time then succeeds,
+	// even if it waited for a slow disk.
+	due := max(min(c.Arrival, t.now), prev)
+	t.expireBeforeCommand(l, c, due)
 	var own *lockRecord // the grant that the result is about
 	switch c.Kind {
 	case command.Acquire:
@@ -246,13 +260,15 @@ func (t *table) run(c *command.Command, prev command.Time, r *command.Result) {
 	}
 }
 
-// acquire returns the grant if the caller holds the lock afterwards.
+// acquire grants the lock, queues the caller, or rejects it. It returns the grant if the caller holds the lock
+// afterwards.
 func (t *table) acquire(l *openLock, c *command.Command, r *command.Result) *lockRecord {
 	id := c.Caller()
 	if id.Request != "" {
-		if told, ok := t.memory.find(l.id, id); ok {
-			r.Code, r.Limit = told.code, told.limit
-			if told.code == 0 {
+		// A late retry of a finished request must not take the lock, because nobody would release it.
+		if answer, ok := t.finished.find(l.id, id); ok {
+			r.Code, r.Limit = answer.code, answer.limit
+			if answer.code == 0 {
 				r.Code = pb.ErrorCode_NOT_WAITING
 			}
 			return nil
@@ -263,11 +279,11 @@ func (t *table) acquire(l *openLock, c *command.Command, r *command.Result) *loc
 	case g != nil && g.flags&lockInDoubt != 0:
 		g = t.regrant(l, g, c)
 	case g != nil:
-		t.reenter(l, g, c)
+		t.reacquire(l, g, c)
 	case t.admits(&l.lockRecord, c):
-		g = t.take(l, c, id, r)
+		g = t.grantNow(l, c, id, r)
 	default:
-		t.contend(l, c, id, r)
+		t.queueOrReject(l, c, id, r)
 	}
 	if g != nil {
 		r.Claim = g.onlyClaim()
@@ -275,38 +291,39 @@ func (t *table) acquire(l *openLock, c *command.Command, r *command.Result) *loc
 	return g
 }
 
-// take grants a request that fits. It returns nil if the table is full.
-func (t *table) take(l *openLock, c *command.Command, id command.Caller, r *command.Result) *lockRecord {
-	listedFree := l.known && !l.held() // only then the grant needs no new record
+// grantNow grants a lock that is free, or that has room for this share. It rejects the command and returns nil if the
+// table or the caller's quota is full.
+func (t *table) grantNow(l *openLock, c *command.Command, id command.Caller, r *command.Result) *lockRecord {
+	listedFree := l.exists && !l.held() // the grant reuses the record of the released lock
 	if !listedFree && int64(t.locks.len()+t.shares.len()) >= t.bounds.Locks {
-		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Locks})
+		t.reject(l, c, r, rejection{pb.ErrorCode_RATE_LIMITED, t.bounds.Locks})
 		return nil
 	}
-	if t.full(l) {
-		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
+	if t.isAtByteLimit(l) {
+		t.reject(l, c, r, rejection{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
 		return nil
 	}
 	if limit := t.quotaReached(l, c, false); limit != 0 {
-		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, limit})
+		t.reject(l, c, r, rejection{pb.ErrorCode_RATE_LIMITED, limit})
 		return nil
 	}
 	if listedFree {
-		t.freed.remove(uint64(l.since))
+		t.freeLocks.remove(uint64(l.since))
 	}
-	g := grant{id: id, end: t.at.Plus(c.TTL), terms: keepTerms(c.Metadata, c.Share, t.askerOf(c))}
-	if repeated(c) {
+	g := grantSpec{id: id, end: t.now.Plus(c.TTL), options: newAcquireOptions(c.Metadata, c.Share, t.senderOf(c))}
+	if isRetry(c) {
 		g.flags = lockRetried
 	}
-	if c.Kind == command.Acquire && t.follows(command.KnowsWhoIsTold) {
+	if c.Kind == command.Acquire && t.hasRule(command.TracksDelivery) {
 		g.flags |= lockOneCall
 	}
-	return t.give(l, g)
+	return t.addGrant(l, g)
 }
 
-// full reports whether the table keeps as many bytes as it may. l is the lock at
-// hand, which may have changed since it was counted.
-func (t *table) full(l *openLock) bool {
-	if !t.follows(command.BytesLimit) {
+// isAtByteLimit reports whether the table has reached its limit on bytes. It allows for changes to l that are not
+// written back yet.
+func (t *table) isAtByteLimit(l *openLock) bool {
+	if !t.hasRule(command.BytesLimit) {
 		return false
 	}
 	bytes := t.bytes()
@@ -317,62 +334,64 @@ func (t *table) full(l *openLock) bool {
 	return bytes >= t.bounds.Bytes
 }
 
-// reenter answers the holder's own Acquire: the same grant, which a claim
-// restores to its full length and a plain call may extend.
-func (t *table) reenter(l *openLock, g *lockRecord, c *command.Command) {
+// reacquire handles an Acquire by the lock's own holder, which is usually a retry. The caller gets the same grant and
+// token. An unclaimed grant gets its full TTL, and a call without a request ID may extend the grant.
+func (t *table) reacquire(l *openLock, g *lockRecord, c *command.Command) {
 	end, flags := g.end, g.flags&^(lockUnclaimed|lockOneCall)
 	switch {
 	case g.flags&lockUnclaimed != 0:
-		end = t.at.Plus(c.TTL)
-		if t.follows(command.KnowsWhoIsTold) {
-			flags |= lockOneCall // nobody was told before
+		end = t.now.Plus(c.TTL)
+		if t.hasRule(command.TracksDelivery) {
+			flags |= lockOneCall // this is the first call that learns of the grant
 		}
 	case c.Request == "":
-		end = max(end, t.at.Plus(c.TTL))
+		end = max(end, t.now.Plus(c.TTL))
 	}
-	if repeated(c) {
+	if isRetry(c) {
 		flags |= lockRetried
 	}
 	if end != g.end {
 		l.modified = t.wall
 	}
-	if terms := g.terms.alsoAskedBy(t.askerOf(c)); end != g.end || flags != g.flags || terms != g.terms {
-		g.end, g.flags, g.terms = end, flags, terms
+	if terms := g.options.alsoSentBy(t.senderOf(c)); end != g.end || flags != g.flags || terms != g.options {
+		g.end, g.flags, g.options = end, flags, terms
 		t.saveGrant(l, g)
 	}
 }
 
-// regrant answers the holder's own Acquire of a grant in doubt. Another holder may have had the
-// lock since, so the grant gets a new token. The recovery pause has outlasted that holder.
+// regrant handles an Acquire by the holder of a grant that is in doubt. Such a grant comes from a recovery after a lost
+// quorum, whose log may lack later entries. Another caller may have held the lock with a higher token since, so the
+// grant gets a new token. The recovery has waited until any such holder's TTL ran out.
 func (t *table) regrant(l *openLock, g *lockRecord, c *command.Command) *lockRecord {
-	next := grant{id: g.holder(), end: max(g.end, t.at.Plus(c.TTL)), terms: g.terms.alsoAskedBy(t.askerOf(c)), flags: lockRetried}
+	next := grantSpec{id: g.holder(), end: max(g.end, t.now.Plus(c.TTL)), options: g.options.alsoSentBy(t.senderOf(c)), flags: lockRetried}
 	t.dropGrant(l, g)
-	return t.give(l, next)
+	return t.addGrant(l, next)
 }
 
-// contend is an Acquire that cannot be granted now.
-func (t *table) contend(l *openLock, c *command.Command, id command.Caller, r *command.Result) {
+// queueOrReject handles an Acquire that cannot be granted now. A caller that already has a waiter keeps its position.
+func (t *table) queueOrReject(l *openLock, c *command.Command, id command.Caller, r *command.Result) {
 	w, waits := t.waiterOf(l, id)
 	switch {
 	case waits && c.Wait:
-		t.claim(l, &w, c, r)
+		t.reattach(l, &w, c, r)
 	case waits:
 		r.Code = pb.ErrorCode_LOCK_HELD
 	case !c.Wait:
-		t.refuse(l, c, r, denial{code: pb.ErrorCode_LOCK_HELD})
+		t.reject(l, c, r, rejection{code: pb.ErrorCode_LOCK_HELD})
 	default:
-		t.join(l, c, id, 0, r)
+		t.addWaiter(l, c, id, 0, r)
 	}
 }
 
-// release returns the further grant that has the token, if that is another client's. The
-// refusal must show it: otherwise a repeated release would take the grant to be over.
+// release ends the grant with the command's client and token. If that token is another client's share, release returns
+// that share, and the rejection shows it. Otherwise a client that retries its Release would conclude that the grant has
+// ended.
 func (t *table) release(l *openLock, c *command.Command, due command.Time, r *command.Result) *lockRecord {
 	if g := t.grantWith(l, c); g != nil {
 		r.Promoted = t.endGrant(l, g, fsm.Released, due) > 0
 		return nil
 	}
-	r.Code = l.refusal(c)
+	r.Code = l.whyNotHeld(c)
 	other := t.openShare(l, c.Version)
 	if other != nil {
 		r.Code = pb.ErrorCode_NOT_LOCK_OWNER
@@ -380,36 +399,39 @@ func (t *table) release(l *openLock, c *command.Command, due command.Time, r *co
 	return other
 }
 
+// renew extends the grant with the command's client and token. It never shortens a grant.
 func (t *table) renew(l *openLock, c *command.Command, r *command.Result) *lockRecord {
 	g := t.grantWith(l, c)
 	if g == nil {
-		r.Code = l.refusal(c)
+		r.Code = l.whyNotHeld(c)
 		return nil
 	}
 	if g.flags&lockInDoubt != 0 {
-		r.Code = pb.ErrorCode_LOCK_NOT_HELD // the grant stays, because its holder may use the time that it was given
+		r.Code = pb.ErrorCode_LOCK_NOT_HELD // the holder must acquire again; until then, the grant keeps its expiry time
 		return nil
 	}
-	g.end = max(g.end, t.at.Plus(c.TTL))
+	g.end = max(g.end, t.now.Plus(c.TTL))
 	g.flags &^= lockUnclaimed | lockOneCall
 	l.modified = t.wall
 	t.saveGrant(l, g)
 	return g
 }
 
+// enqueue implements EnqueueWaiter of the published API. It adds a waiter for which no call stays open, so its client
+// polls to learn of the grant. A second Enqueue updates that waiter's priority and timeout.
 func (t *table) enqueue(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	id := command.Caller{Client: c.Client}
-	plain := *c // whatever else it carries means nothing here
+	plain := *c // Enqueue ignores the request ID and the metadata
 	plain.Request, plain.Metadata = "", nil
 	c = &plain
 	if !l.held() {
-		t.take(l, c, id, r)
+		t.grantNow(l, c, id, r)
 		return
 	}
 	if l.heldBy(id) {
 		r.Code = pb.ErrorCode_LOCK_HELD
-		flags := l.flags &^ lockOneCall // who is told this will read the end
-		if t.follows(command.KnowsWhoIsTold) {
+		flags := l.flags &^ lockOneCall // this caller will now read the expiry time, so the grant must not be shortened
+		if t.hasRule(command.TracksDelivery) {
 			flags &^= lockUnclaimed
 		}
 		l.dirty = l.dirty || flags != l.flags
@@ -418,33 +440,34 @@ func (t *table) enqueue(l *openLock, c *command.Command, due command.Time, r *co
 	}
 	w, waits := t.waiterOf(l, id)
 	if !waits {
-		t.join(l, c, id, waiterEnqueued, r)
+		t.addWaiter(l, c, id, waiterEnqueued, r)
 		return
 	}
-	t.seq++
-	w.claim = t.seq
+	t.lastSeq++
+	w.claim = t.lastSeq
 	w.version = c.Version
-	w.timeout = t.at.Plus(c.Timeout)
+	w.timeout = t.now.Plus(c.Timeout)
 	w.attach()
 	w.flags |= waiterEnqueued
 	moves := w.priority != c.Priority
 	if moves {
-		t.queue.remove(&w) // its key changes; its heap key names the old one
-		w.priority, w.key = c.Priority, 0
+		t.queue.remove(&w) // the priority is part of its key in the tree, and of its timer
+		w.priority, w.timerAt = c.Priority, 0
 	}
 	t.saveWaiter(&w)
 	if moves {
 		from := len(t.events)
-		t.serve(l, due)
-		t.showLock(l, from)
+		t.promoteWaiters(l, due)
+		t.completeEvents(l, from)
 	}
-	position := 0 // if it was overdue, and has left
+	position := 0 // if promoteWaiters has promoted or expired it
 	if _, waits := t.waiterOf(l, id); waits {
 		position = t.queue.position(&w, int(l.waiters))
 	}
-	t.queued(&w, position, r)
+	t.answerQueued(&w, position, r)
 }
 
+// cancel implements CancelWait of the published API. It removes the client's waiter that has no request ID.
 func (t *table) cancel(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	w, waits := t.waiterOf(l, command.Caller{Client: c.Client})
 	switch {
@@ -457,15 +480,17 @@ func (t *table) cancel(l *openLock, c *command.Command, due command.Time, r *com
 	}
 }
 
+// withdraw undoes an Acquire whose caller has given up. It removes the waiter, or releases the grant if that came
+// first.
 func (t *table) withdraw(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	id := c.Caller()
 	if w, waits := t.waiterOf(l, id); waits {
 		t.endWait(l, &w, fsm.Cancelled, due)
 	}
 	if g := t.grantTo(l, id); g != nil {
-		if asker := t.askerOf(c); asker != 0 && asker != g.terms.onlyAsker() {
-			// Another client may have been told of the grant, or may ask again to be told.
-			// So the request is remembered only when the grant ends.
+		if sender := t.senderOf(c); sender != 0 && sender != g.options.onlySender() {
+			// Another client object has sent the same request, and may rely on the grant. So keep the grant, and record
+			// the request as finished only when that ends.
 			g.flags |= lockRetried
 			t.saveGrant(l, g)
 			return
@@ -473,10 +498,12 @@ func (t *table) withdraw(l *openLock, c *command.Command, due command.Time, r *c
 		r.Promoted = t.endGrant(l, g, fsm.Withdrawn, due) > 0
 	}
 	if id.Request != "" {
-		t.remember(l.id, id, denial{})
+		t.remember(l.id, id, rejection{})
 	}
 }
 
+// abandon is withdraw for a call without a request ID. Such calls of one client share a waiter, so abandon removes it
+// only if no newer call has attached to it.
 func (t *table) abandon(l *openLock, c *command.Command, due command.Time) {
 	w, waits := t.waiterOf(l, command.Caller{Client: c.Client})
 	if waits && w.claim == c.Claim && w.flags&waiterEnqueued == 0 {
@@ -484,13 +511,15 @@ func (t *table) abandon(l *openLock, c *command.Command, due command.Time) {
 	}
 }
 
+// detach handles a caller that has lost its connection. Its waiter keeps its position for reconnectWindow. If the
+// caller was granted the lock, but never got the answer, the grant is shortened to that window.
 func (t *table) detach(l *openLock, c *command.Command) {
 	w, waits := t.waiterOf(l, c.Caller())
 	if waits && w.claim == c.Claim && w.flags&(waiterEnqueued|waiterDetached) == 0 {
-		w.detach(t.at.Plus(detachWindow))
+		w.detach(t.now.Plus(reconnectWindow))
 		t.saveWaiter(&w)
 	}
-	if g := t.grantTo(l, c.Caller()); g != nil && c.Version == g.version && g.flags&lockOneCall != 0 && t.follows(command.KnowsWhoIsTold) {
-		t.unclaim(l, g)
+	if g := t.grantTo(l, c.Caller()); g != nil && c.Version == g.version && g.flags&lockOneCall != 0 && t.hasRule(command.TracksDelivery) {
+		t.markUnclaimed(l, g)
 	}
 }

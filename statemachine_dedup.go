@@ -8,33 +8,36 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// request is a call that has been answered for good: a late attempt of it must
-// not take the lock for nobody.
-type request struct {
-	end  command.Time
-	lock string
-	id   command.Caller
-	told denial // what a late attempt is told; zero is NOT_WAITING
+// This file deduplicates retries for the lock table (statemachine.go). An attempt of an Acquire can arrive after its
+// call has finished. If it took the lock then, nobody would release it. So the table keeps finished requests for a
+// minute, if they were retried or withdrawn.
+
+// finishedRequest is an Acquire whose call has ended. It is dropped at end.
+type finishedRequest struct {
+	end    command.Time
+	lock   string
+	id     command.Caller
+	answer rejection // what a late attempt gets; the zero value means NOT_WAITING
 }
 
-// denial is why a call did not get the lock.
-type denial struct {
+// rejection says why a call did not get the lock.
+type rejection struct {
 	code  pb.ErrorCode
-	limit int64 // the bound that was reached, if it was one
+	limit int64 // the limit that was reached, if any
 }
 
-func (r *request) hash() uint64 {
+func (r *finishedRequest) hash() uint64 {
 	h := codec.HashString(codec.HashSeed+3, r.lock)
 	h = codec.HashString(h, r.id.Client)
 	h = codec.HashString(h, r.id.Request)
-	if r.told != (denial{}) {
-		h = codec.HashWord(codec.HashWord(h, uint64(r.told.code)), uint64(r.told.limit))
+	if r.answer != (rejection{}) {
+		h = codec.HashWord(codec.HashWord(h, uint64(r.answer.code)), uint64(r.answer.limit))
 	}
 	return codec.HashEnd(codec.HashWord(h, uint64(r.end)))
 }
 
-// requestLess orders requests as they are forgotten.
-func requestLess(a, b request) bool {
+// requestLess orders finished requests by the time at which they are dropped.
+func requestLess(a, b finishedRequest) bool {
 	if a.end != b.end {
 		return a.end < b.end
 	}
@@ -47,65 +50,64 @@ func requestLess(a, b request) bool {
 	return a.id.Request < b.id.Request
 }
 
-// requestTree holds the remembered requests, the next to be forgotten first.
-type requestTree struct{ *btree.BTreeG[request] }
+// requestTree holds the finished requests, in the order of requestLess.
+type requestTree struct{ *btree.BTreeG[finishedRequest] }
 
 func newRequestTree() requestTree { return requestTree{btree.NewG(32, requestLess)} }
 
 func (t requestTree) clone() requestTree { return requestTree{t.Clone()} }
 
-// requestMemory is the requests that the table remembers.
-type requestMemory struct {
+// finishedRequests is the tree of finished requests, with its index.
+type finishedRequests struct {
 	tree requestTree
 	sum  uint64
-	// index is derived. Every Acquire with a request id asks it.
+	// index is derived. Each Acquire with a request ID looks itself up in it.
 	index map[callerKey]command.Time
 }
 
-func newRequestMemory() requestMemory {
-	return requestMemory{tree: newRequestTree(), index: map[callerKey]command.Time{}}
+func newFinishedRequests() finishedRequests {
+	return finishedRequests{tree: newRequestTree(), index: map[callerKey]command.Time{}}
 }
 
-func (m *requestMemory) len() int { return len(m.index) }
+func (m *finishedRequests) len() int { return len(m.index) }
 
-// find returns what a late attempt of a call is told, if the call is remembered.
-func (m *requestMemory) find(lock string, id command.Caller) (told denial, ok bool) {
+// find returns the answer for a late attempt of a request, if that request has finished.
+func (m *finishedRequests) find(lock string, id command.Caller) (answer rejection, ok bool) {
 	if len(m.index) == 0 {
-		return denial{}, false
+		return rejection{}, false
 	}
 	end, ok := m.index[callerKey{lock, id}]
 	if !ok {
-		return denial{}, false
+		return rejection{}, false
 	}
-	r, ok := m.tree.Get(request{end: end, lock: lock, id: id})
-	return r.told, ok
+	r, ok := m.tree.Get(finishedRequest{end: end, lock: lock, id: id})
+	return r.answer, ok
 }
 
-// add remembers a request in the place of what was known of it, and forgets the
-// one whose end comes first if there are too many.
-func (m *requestMemory) add(r request) {
+// add stores a request, or replaces it. Beyond maxFinishedRequests, it drops the oldest.
+func (m *finishedRequests) add(r finishedRequest) {
 	if old, ok := m.index[callerKey{r.lock, r.id}]; ok {
-		m.remove(request{end: old, lock: r.lock, id: r.id})
+		m.remove(finishedRequest{end: old, lock: r.lock, id: r.id})
 	}
 	m.tree.ReplaceOrInsert(r)
 	m.index[callerKey{r.lock, r.id}] = r.end
 	m.sum += r.hash()
-	for m.len() > maxRemembered {
+	for m.len() > maxFinishedRequests {
 		first, _ := m.tree.Min()
 		m.remove(first)
 	}
 }
 
-// remove drops a request, of which it needs the key.
-func (m *requestMemory) remove(key request) {
+// remove drops the request with the same end, lock and caller as key.
+func (m *finishedRequests) remove(key finishedRequest) {
 	if old, had := m.tree.Delete(key); had {
 		m.sum -= old.hash()
 		delete(m.index, callerKey{key.lock, key.id})
 	}
 }
 
-// forget drops what ends at or before limit.
-func (m *requestMemory) forget(limit command.Time) {
+// forget drops the requests whose end is at or before limit.
+func (m *finishedRequests) forget(limit command.Time) {
 	for {
 		first, ok := m.tree.Min()
 		if !ok || first.end > limit {
@@ -115,25 +117,21 @@ func (m *requestMemory) forget(limit command.Time) {
 	}
 }
 
-// repeated reports whether a command is known to be a later attempt of its
-// call: an earlier one may still be on its way, and must not take the lock
-// after the call has been answered.
-func repeated(c *command.Command) bool { return c.Attempt > 1 && c.Request != "" }
+// isRetry reports whether a command is a later attempt of its call. An earlier attempt may then still be on its way.
+func isRetry(c *command.Command) bool { return c.Attempt > 1 && c.Request != "" }
 
-// refuse answers with a refusal that ends the call: a late attempt of it must
-// not come through afterwards.
-func (t *table) refuse(l *openLock, c *command.Command, r *command.Result, why denial) {
+// reject answers a command with a rejection. If the command is a retry, it records the request as finished.
+func (t *table) reject(l *openLock, c *command.Command, r *command.Result, why rejection) {
 	r.Code, r.Limit = why.code, why.limit
-	if repeated(c) {
+	if isRetry(c) {
 		t.remember(l.id, c.Caller(), why)
 	}
 }
 
-// remember sees to it that a late attempt of a call does not come through. told
-// is the refusal that the call got, if it got one.
-func (t *table) remember(lock string, id command.Caller, told denial) {
-	if !t.follows(tellsAgain) {
-		told = denial{}
+// remember records a request as finished. answer is its rejection, or zero if it has had none.
+func (t *table) remember(lock string, id command.Caller, answer rejection) {
+	if !t.hasRule(replaysRejections) {
+		answer = rejection{}
 	}
-	t.memory.add(request{end: t.at.Plus(rememberedFor), lock: lock, id: id, told: told})
+	t.finished.add(finishedRequest{end: t.now.Plus(dedupRetention), lock: lock, id: id, answer: answer})
 }

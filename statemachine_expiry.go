@@ -6,28 +6,31 @@ import (
 	"github.com/raftlock/raftlock/internal/model/command"
 )
 
-// endKind says what ends. The order of the values is the order in which ends at
-// one instant come about.
+// This file expires the grants and waiters of the lock table (statemachine.go), and drops released locks after a while.
+// No real timer runs here: sweep compares a heap of expiry times with the timestamp of each entry. The leader reads the
+// next expiry time, to know when it must propose an empty entry.
+
+// endKind says what expires. Things that expire at the same time do so in the order of these values.
 type endKind uint8
 
 const (
 	endHeld   endKind = iota // a grant
-	endWait                  // a wait, by its own time-out
-	endDetach                // a wait that nobody claimed
+	endWait                  // a waiter that times out
+	endDetach                // a waiter whose caller has not reconnected
 )
 
-// deadline is a key of the heap: at this time, look at that item. It never
-// decides anything: what the item itself says does.
-type deadline struct {
+// timer says when to check a grant or a waiter for expiry. It is only a hint: the record itself has the real expiry
+// time.
+type timer struct {
 	end      command.Time
 	lock     string
-	number   uint64 // of the waiter, or the token of a further grant; 0 for a first grant
-	priority int32  // of the waiter: the rest of its key in the queue
+	number   uint64 // the waiter's number, the token of a share in the shareSet, or 0 for a lock's first grant
+	priority int32  // the waiter's priority, to find it in its queue
 	kind     endKind
-	serial   uint16 // of a waiter's keys: two may be equal in all else, and only the latest counts
+	serial   uint16 // tells apart two timers of one waiter that are otherwise equal
 }
 
-func (d *deadline) before(o *deadline) bool {
+func (d *timer) before(o *timer) bool {
 	if d.end != o.end {
 		return d.end < o.end
 	}
@@ -40,26 +43,22 @@ func (d *deadline) before(o *deadline) bool {
 	return d.number < o.number
 }
 
-// deadlines is a binary heap of when to look at held locks and waiters. It is
-// corrected lazily: a renewal or a new grant whose end is later than the key
-// that stands for the lock already writes the lock alone, and the key, when its
-// time comes, is moved to the real end. A member that was loaded a moment ago
-// has other keys than one that runs for a year, and both act on the same ends
-// in the same order, because a key acts only if it is its item's real end.
+// timerHeap is a binary heap of timers, which is updated lazily. A renewal changes only the lock's record. When the old
+// timer fires, it is moved to the real expiry time. So the heaps of two members can differ, but both expire the same
+// records in the same order, because a timer acts only if it matches its record.
 //
-// Each item's record keeps the earliest key that stands for it. Only an end
-// before that one pushes; so a lock that is taken and released all the time has
-// one key, not one per grant.
-type deadlines struct {
-	// pages hold the keys. One array would be copied when it grows, and with millions of
-	// keys that takes longer than an election.
-	pages []*[pageKeys]deadline
+// Each record stores the time of its earliest timer, and gets another only if it must expire before that. So a lock
+// that is acquired and released all the time has one timer, and not one for each grant.
+type timerHeap struct {
+	// pages hold the timers. A single array would be copied when it grows, and with millions of timers that takes
+	// longer than an election timeout.
+	pages []*[timersPerPage]timer
 	n     int
-	names int64 // the length of all keys' lock names
-	next  int   // where table.dropStaleKeys goes on looking for stale keys
+	names int64 // the total length of the timers' lock names
+	next  int   // where table.dropStaleTimers continues
 
-	inSlot [slots]int32 // how many keys each slot of time has
-	ahead  int          // where table.correctAhead goes on
+	inSlot [slots]int32 // the number of timers in each slot of time
+	ahead  int          // where table.rescheduleAhead continues
 }
 
 // A slot is 67 ms of cluster time. Times that are 69 s apart share a slot.
@@ -67,39 +66,39 @@ const slots, slotBits = 1024, 26
 
 func slotOf(end command.Time) uint64 { return uint64(end) >> slotBits % slots }
 
-const pageKeys = 256
+const timersPerPage = 256
 
-func (h *deadlines) len() int { return h.n }
+func (h *timerHeap) len() int { return h.n }
 
-func (h *deadlines) at(i int) *deadline { return &h.pages[uint(i)/pageKeys][uint(i)%pageKeys] }
+func (h *timerHeap) at(i int) *timer { return &h.pages[uint(i)/timersPerPage][uint(i)%timersPerPage] }
 
-func (h *deadlines) push(d deadline) {
+func (h *timerHeap) push(d timer) {
 	h.append(d)
 	h.up(h.n - 1)
 }
 
-func (h *deadlines) pop() { h.remove(0) }
+func (h *timerHeap) pop() { h.remove(0) }
 
-func (h *deadlines) remove(i int) {
+func (h *timerHeap) remove(i int) {
 	h.n--
 	h.names -= int64(len(h.at(i).lock))
 	h.inSlot[slotOf(h.at(i).end)]--
 	last := h.at(h.n)
 	*h.at(i) = *last
-	*last = deadline{} // lets go of the lock's id
+	*last = timer{} // so that the lock's name can be garbage collected
 	if i < h.n {
 		h.down(i)
 		h.up(i)
 	}
-	if n := len(h.pages); h.n <= (n-2)*pageKeys { // one empty page stays
+	if n := len(h.pages); h.n <= (n-2)*timersPerPage { // one empty page stays
 		h.pages = slices.Delete(h.pages, n-1, n)
 	}
 }
 
-// append adds a key without order; order must follow.
-func (h *deadlines) append(d deadline) {
-	if h.n == len(h.pages)*pageKeys {
-		h.pages = append(h.pages, new([pageKeys]deadline))
+// append adds a timer without restoring the order of the heap.
+func (h *timerHeap) append(d timer) {
+	if h.n == len(h.pages)*timersPerPage {
+		h.pages = append(h.pages, new([timersPerPage]timer))
 	}
 	*h.at(h.n) = d
 	h.n++
@@ -107,14 +106,14 @@ func (h *deadlines) append(d deadline) {
 	h.inSlot[slotOf(d.end)]++
 }
 
-// order makes a heap of keys that were appended anyhow.
-func (h *deadlines) order() {
+// heapify restores the order of the heap after calls of append.
+func (h *timerHeap) heapify() {
 	for i := h.n/2 - 1; i >= 0; i-- {
 		h.down(i)
 	}
 }
 
-func (h *deadlines) up(i int) {
+func (h *timerHeap) up(i int) {
 	for i > 0 {
 		parent := (i - 1) / 2
 		d, above := h.at(i), h.at(parent)
@@ -126,7 +125,7 @@ func (h *deadlines) up(i int) {
 	}
 }
 
-func (h *deadlines) down(i int) {
+func (h *timerHeap) down(i int) {
 	for {
 		d := h.at(i)
 		least, first := i, d
@@ -143,42 +142,40 @@ func (h *deadlines) down(i int) {
 	}
 }
 
-// standGrant sees to it that a key stands at or before a grant's end. The first grant of a
-// lock has the number 0, whatever its token: so the next one can use the same key.
-func (t *table) standGrant(l *lockRecord, number uint64) {
-	if !l.held() || l.key != 0 && l.key <= l.end {
+// scheduleGrant ensures that a timer fires at or before a grant's expiry. The first grant of a lock always has the
+// number 0, so that the next grant can reuse its timer.
+func (t *table) scheduleGrant(l *lockRecord, number uint64) {
+	if !l.held() || l.timerAt != 0 && l.timerAt <= l.end {
 		return
 	}
-	l.key = l.end
-	t.ends.push(deadline{end: l.end, kind: endHeld, lock: l.id, number: number})
+	l.timerAt = l.end
+	t.timers.push(timer{end: l.end, kind: endHeld, lock: l.id, number: number})
 }
 
-// scheduleWaiter does the same for a waiter, by the whole order of its end: a
-// time-out comes before a detachment of the same instant.
+// scheduleWaiter is scheduleGrant for a waiter. At equal times, it also compares the kinds.
 func (t *table) scheduleWaiter(w *waiter) {
 	end, kind := w.end()
-	if w.key != 0 && (w.key < end || w.key == end && w.keyKind <= kind) {
+	if w.timerAt != 0 && (w.timerAt < end || w.timerAt == end && w.timerKind <= kind) {
 		return
 	}
-	w.key, w.keyKind = end, kind
-	w.keySerial++
-	t.ends.push(w.deadline())
+	w.timerAt, w.timerKind = end, kind
+	w.timerSerial++
+	t.timers.push(w.timer())
 }
 
-// deadline is the key that the waiter knows of.
-func (w *waiter) deadline() deadline {
-	return deadline{end: w.key, kind: w.keyKind, lock: w.lock, number: w.number, priority: w.priority, serial: w.keySerial}
+// timer returns the waiter's earliest timer.
+func (w *waiter) timer() timer {
+	return timer{end: w.timerAt, kind: w.timerKind, lock: w.lock, number: w.number, priority: w.priority, serial: w.timerSerial}
 }
 
-// dropStaleKeys follows each command and each end. Some keys are stale: their lock was dropped,
-// their waiter has left, or an earlier key has replaced them. While there are too many of these, it
-// looks at a few keys, and drops the stale ones. One pass over a full table would take longer than
-// an election. All records must be saved.
-func (t *table) dropStaleKeys() {
+// dropStaleTimers runs after each change of a lock, when all records are written back. A timer is stale if its record
+// is gone, or has an earlier timer. While there are too many of those, each call checks a few timers. A pass over the
+// whole heap could take longer than an election timeout.
+func (t *table) dropStaleTimers() {
 	const looks = 8
-	h := &t.ends
+	h := &t.timers
 	for range looks {
-		if !t.tooManyStaleKeys() {
+		if !t.tooManyStaleTimers() {
 			break
 		}
 		if h.next %= h.len(); t.isStale(h.at(h.next)) {
@@ -189,50 +186,51 @@ func (t *table) dropStaleKeys() {
 	}
 }
 
-// tooManyStaleKeys reports whether stale keys outnumber the others, or keep too many bytes of
-// names. No limit counts those, and a stale key can stay for its whole TTL.
-func (t *table) tooManyStaleKeys() bool {
+// tooManyStaleTimers reports whether stale timers outnumber the others, or keep too many lock names in memory. The
+// table's limits do not count them, and each can stay for a whole TTL.
+func (t *table) tooManyStaleTimers() bool {
 	const slack, slackBytes, staleBytesPerRecord = 1024, 256 << 10, lockBytes / 4
 	records := t.locks.len() + t.shares.len() + t.queue.len()
 	namesInUse := t.bytes() - lockBytes*int64(records) // at most
-	return t.ends.len() >= 2*records+slack || t.ends.names >= namesInUse+staleBytesPerRecord*int64(records)+slackBytes
+	return t.timers.len() >= 2*records+slack || t.timers.names >= namesInUse+staleBytesPerRecord*int64(records)+slackBytes
 }
 
-// isStale reports whether no record knows of a key.
-func (t *table) isStale(d *deadline) bool {
+// isStale reports whether no record refers to a timer.
+func (t *table) isStale(d *timer) bool {
 	if d.kind == endHeld {
 		l, ok := t.grantAt(d)
-		return !ok || l.key != d.end
+		return !ok || l.timerAt != d.end
 	}
 	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
-	return !ok || w.deadline() != *d
+	return !ok || w.timer() != *d
 }
 
-// NextEnd is the earliest end of a held lock, a wait or a detachment; freed
-// locks and remembered requests wait for another entry. It is false if there is
-// none up to limit. It moves each outdated key up to limit, which may be all keys.
+// NextEnd returns the earliest time, up to limit, at which a grant or a waiter expires. Released locks and finished
+// requests do not count, because they can wait for any later entry. It reschedules all outdated timers up to limit, so
+// it can be slow.
 func (t *table) NextEnd(limit command.Time) (command.Time, bool) {
-	d, ok := t.nextDeadline(limit)
+	d, ok := t.nextExpiry(limit)
 	return d.end, ok
 }
 
-// NoEndBefore is a lower bound of nextEnd that costs nothing.
+// NoEndBefore returns a lower bound of NextEnd, in constant time.
 func (t *table) NoEndBefore() (command.Time, bool) {
-	if t.ends.len() == 0 {
+	if t.timers.len() == 0 {
 		return 0, false
 	}
-	return t.ends.at(0).end, true
+	return t.timers.at(0).end, true
 }
 
-// NextForgetting implements fsm.Machine. The sweep's cap does not cover what is forgotten.
+// NextForgetting implements fsm.Machine. maxExpiriesPerEntry does not limit how many released locks and finished
+// requests an entry drops.
 func (t *table) NextForgetting() command.Time {
-	const few = 10 * sweepCap
+	const few = 10 * maxExpiriesPerEntry
 	next := command.Never
-	if t.freed.len() > few {
-		next = t.freed.first().end
+	if t.freeLocks.len() > few {
+		next = t.freeLocks.first().end
 	}
-	if t.memory.len() > few {
-		first, _ := t.memory.tree.Min()
+	if t.finished.len() > few {
+		first, _ := t.finished.tree.Min()
 		next = min(next, first.end)
 	}
 	return next
@@ -240,35 +238,36 @@ func (t *table) NextForgetting() command.Time {
 
 // NextRoom implements fsm.Machine.
 func (t *table) NextRoom(locks, bytes int64) command.Time {
-	if t.freed.len() == 0 || int64(t.locks.len()+t.shares.len()) < locks && t.bytes() < bytes {
+	if t.freeLocks.len() == 0 || int64(t.locks.len()+t.shares.len()) < locks && t.bytes() < bytes {
 		return command.Never
 	}
-	return t.freed.first().end
+	return t.freeLocks.first().end
 }
 
-// nextDeadline returns the first key that is its item's real end, if it is at
-// or before limit. Keys before it are moved to where they belong, or dropped.
-func (t *table) nextDeadline(limit command.Time) (deadline, bool) {
-	for t.ends.len() > 0 && t.ends.at(0).end <= limit {
-		d := *t.ends.at(0)
-		if t.isReal(&d) {
+// nextExpiry returns the first timer, up to limit, that matches the expiry time of its record. It reschedules or drops
+// the outdated timers before that one.
+func (t *table) nextExpiry(limit command.Time) (timer, bool) {
+	for t.timers.len() > 0 && t.timers.at(0).end <= limit {
+		d := *t.timers.at(0)
+		if t.isCurrent(&d) {
 			return d, true
 		}
-		t.ends.pop()
-		t.correct(&d)
+		t.timers.pop()
+		t.reschedule(&d)
 	}
-	return deadline{}, false
+	return timer{}, false
 }
 
-// grantAt returns the record that the key of a grant stands for.
-func (t *table) grantAt(d *deadline) (lockRecord, bool) {
+// grantAt returns the grant that a timer refers to.
+func (t *table) grantAt(d *timer) (lockRecord, bool) {
 	if d.number == 0 {
 		return t.locks.get(d.lock)
 	}
 	return t.shares.tree.get(d.lock, int64(d.number))
 }
 
-func (t *table) isReal(d *deadline) bool {
+// isCurrent reports whether a timer matches the expiry time of its record.
+func (t *table) isCurrent(d *timer) bool {
 	if d.kind == endHeld {
 		l, ok := t.grantAt(d)
 		return ok && l.held() && l.end == d.end
@@ -281,108 +280,105 @@ func (t *table) isReal(d *deadline) bool {
 	return end == d.end && kind == d.kind
 }
 
-// correct deals with a key that was popped and is not its item's real end. If
-// it is the one that the record knows of, the item gets another; else one
-// stands already, or the item is gone.
-func (t *table) correct(d *deadline) {
+// reschedule handles an outdated timer that was removed from the heap. If it was the earliest timer of its record, the
+// record gets a new one.
+func (t *table) reschedule(d *timer) {
 	if d.kind == endHeld {
 		l, ok := t.grantAt(d)
-		if !ok || l.key != d.end {
+		if !ok || l.timerAt != d.end {
 			return
 		}
-		l.key = 0
+		l.timerAt = 0
 		if d.number != 0 {
 			t.saveShare(&l)
 			return
 		}
-		t.standGrant(&l, 0)
+		t.scheduleGrant(&l, 0)
 		t.locks.put(&l)
 		return
 	}
 	w, ok := t.queue.at(d.lock, queuePlace{d.number, d.priority})
-	if ok && w.key == d.end && w.keyKind == d.kind {
-		w.key = 0
+	if ok && w.timerAt == d.end && w.timerKind == d.kind {
+		w.timerAt = 0
 		t.saveWaiter(&w)
 	}
 }
 
-// sweep brings about what is due after the last command, in the order of the
-// ends, and reports whether it left something because of the cap.
+// sweep runs after the commands of each entry. It expires the grants and waiters that are due, in the order of their
+// expiry times. It reports whether it has stopped at maxExpiriesPerEntry, so that the leader must propose another
+// entry.
 func (t *table) sweep() (more bool) {
-	limit := t.at
+	limit := t.now
 	for n := 0; ; {
-		d, ok := t.nextDeadline(t.at)
+		d, ok := t.nextExpiry(t.now)
 		if !ok {
 			break
 		}
-		if n >= sweepCap {
-			// Free locks and requests go only as far as they come before the
-			// end that was left; at its instant they come after it.
+		if n >= maxExpiriesPerEntry {
+			// Keep the order of expiry: drop only the released locks and finished requests that come before this timer.
 			limit, more = d.end-1, true
 			break
 		}
-		t.ends.pop()
-		n += max(1, t.expireDue(&d))
+		t.timers.pop()
+		n += max(1, t.fireTimer(&d))
 	}
-	for t.freed.len() > 0 && t.freed.first().end <= limit {
-		t.dropFreed()
+	for t.freeLocks.len() > 0 && t.freeLocks.first().end <= limit {
+		t.dropOldestFree()
 	}
-	t.memory.forget(limit)
+	t.finished.forget(limit)
 	return more
 }
 
-// expireDue brings one end about. It returns how many waiters got the lock by it.
-func (t *table) expireDue(d *deadline) (promoted int) {
-	const nobody = command.Time(-1 << 63) // overdue ends came before this one
+// fireTimer expires the grant or waiter of a current timer. It returns the number of waiters that this has promoted.
+func (t *table) fireTimer(d *timer) (promoted int) {
+	const noneOverdue = command.Time(-1 << 63) // the sweep has already expired all waiters that were due earlier
 	l := t.open(d.lock)
 	l.dirty = true
 	switch {
 	case d.kind != endHeld:
 		w, _ := t.queue.at(d.lock, queuePlace{d.number, d.priority})
-		promoted = t.endWait(l, &w, w.ending(), nobody)
+		promoted = t.endWait(l, &w, w.expiryEvent(), noneOverdue)
 	case d.number == 0:
-		l.key = 0
-		promoted = t.expire(l, &l.lockRecord, nobody)
+		l.timerAt = 0
+		promoted = t.expire(l, &l.lockRecord, noneOverdue)
 	default:
-		promoted = t.expire(l, t.openShare(l, int64(d.number)), nobody)
+		promoted = t.expire(l, t.openShare(l, int64(d.number)), noneOverdue)
 	}
 	t.close(l)
 	return promoted
 }
 
-// freedLocks are the free locks in the order in which they were freed, so that
-// the oldest can be dropped. It is a queue of places, which grow; a lock that is
-// taken again leaves a gap, and gaps are squeezed out when they outnumber the
-// locks.
-type freedLocks struct {
-	queue []freedLock // by place
-	head  int         // the first that is no gap
-	gaps  int         // those before head included
+// freeLockQueue lists the released locks, oldest first. A lock that is acquired again leaves a gap, and the queue is
+// compacted when gaps outnumber locks.
+type freeLockQueue struct {
+	queue []freeLock // sorted by order
+	head  int        // the index of the first item that is not a gap
+	gaps  int        // including those before head
 }
 
-type freedLock struct {
+type freeLock struct {
 	id    string // "" is a gap
-	place uint64
+	order uint64
 	end   command.Time
 }
 
-func (f *freedLocks) len() int { return len(f.queue) - f.gaps }
+func (f *freeLockQueue) len() int { return len(f.queue) - f.gaps }
 
-// first is the lock that was freed first; there must be one.
-func (f *freedLocks) first() *freedLock { return &f.queue[f.head] }
+// first returns the oldest released lock. The queue must not be empty.
+func (f *freeLockQueue) first() *freeLock { return &f.queue[f.head] }
 
-func (f *freedLocks) add(l freedLock) {
+func (f *freeLockQueue) add(l freeLock) {
 	const slack = 1024
 	if f.gaps > f.len()+slack {
-		f.queue = slices.DeleteFunc(f.queue, func(l freedLock) bool { return l.id == "" })
+		f.queue = slices.DeleteFunc(f.queue, func(l freeLock) bool { return l.id == "" })
 		f.head, f.gaps = 0, 0
 	}
 	f.queue = append(f.queue, l)
 }
 
-func (f *freedLocks) remove(place uint64) {
-	i := f.search(place)
-	if i == len(f.queue) || f.queue[i].place != place || f.queue[i].id == "" {
+func (f *freeLockQueue) remove(order uint64) {
+	i := f.search(order)
+	if i == len(f.queue) || f.queue[i].order != order || f.queue[i].id == "" {
 		return
 	}
 	f.queue[i].id = ""
@@ -392,12 +388,12 @@ func (f *freedLocks) remove(place uint64) {
 	}
 }
 
-// search returns the index of the first place that is not smaller. Most grants come here,
-// and slices.BinarySearchFunc would cost a tenth of an Acquire and Release.
-func (f *freedLocks) search(place uint64) int {
+// search returns the index of the first item whose order is not smaller. Most grants call it, and
+// slices.BinarySearchFunc would add a tenth to the cost of an Acquire and a Release.
+func (f *freeLockQueue) search(order uint64) int {
 	low, high := f.head, len(f.queue)
 	for low < high {
-		if mid := (low + high) / 2; f.queue[mid].place < place {
+		if mid := (low + high) / 2; f.queue[mid].order < order {
 			low = mid + 1
 		} else {
 			high = mid
@@ -406,42 +402,42 @@ func (f *freedLocks) search(place uint64) int {
 	return low
 }
 
-// dropFreed forgets the lock that was freed first.
-func (t *table) dropFreed() {
-	first := *t.freed.first()
-	t.freed.remove(first.place)
+// dropOldestFree removes the oldest released lock from the table.
+func (t *table) dropOldestFree() {
+	first := *t.freeLocks.first()
+	t.freeLocks.remove(first.order)
 	t.locks.drop(first.id)
 }
 
-// A crowd is very many keys of about one instant. A new term makes one: it gives all waiters the
-// same end. The first entry after that instant must correct each outdated key, and a million take
-// a second. So the table corrects them ahead of their time.
+// A burst is a very large number of timers at about the same time. A leader change causes one, because it detaches all
+// waiters at once. Most of them reconnect, so their timers become outdated, and rescheduling a million in one entry
+// would take a second. So the table reschedules them ahead of time, in small steps.
 const (
-	crowdKeys  = 32 << 10                     // a slot with more keys is a crowd; steady calls make far fewer
-	crowdLooks = 8 << 10                      // keys that one Tidy compares with their records
-	crowdScan  = 8 * crowdLooks               // keys that it visits to find them
-	crowdAhead = command.Span(30_000_000_000) // how early it begins
+	burstTimers  = 32 << 10                     // a slot with more timers is a burst; a steady load has far fewer
+	burstLookups = 8 << 10                      // timers that one call of Tidy compares with their records
+	burstScan    = 8 * burstLookups             // timers that it scans to find those
+	burstLead    = command.Span(30_000_000_000) // how long before a burst it begins
 )
 
 // Tidy implements fsm.Machine.
 func (t *table) Tidy(now command.Time) {
-	t.nextDeadline(now)
-	t.correctAhead(now.Plus(crowdAhead), crowdKeys)
+	t.nextExpiry(now)
+	t.rescheduleAhead(now.Plus(burstLead), burstTimers)
 }
 
-// correctAhead corrects some outdated keys up to limit, in slots that have more than most keys.
-func (t *table) correctAhead(limit command.Time, most int32) {
-	h := &t.ends
+// rescheduleAhead reschedules some outdated timers up to limit, in the slots that have more than most timers.
+func (t *table) rescheduleAhead(limit command.Time, most int32) {
+	h := &t.timers
 	if h.len() <= int(most) || slices.Max(h.inSlot[:]) <= most {
 		return
 	}
-	for visits, looks := min(crowdScan, h.len()), crowdLooks; visits > 0 && looks > 0; visits-- {
+	for visits, looks := min(burstScan, h.len()), burstLookups; visits > 0 && looks > 0; visits-- {
 		h.ahead %= h.len()
 		if d := *h.at(h.ahead); d.end <= limit && h.inSlot[slotOf(d.end)] > most {
-			if looks--; !t.isReal(&d) {
+			if looks--; !t.isCurrent(&d) {
 				h.remove(h.ahead)
-				t.correct(&d)
-				continue // another key has taken its place
+				t.reschedule(&d)
+				continue // another timer now has this index
 			}
 		}
 		h.ahead++

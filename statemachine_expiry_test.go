@@ -126,7 +126,7 @@ func replay(tb testing.TB, data []byte) {
 		if s.byte()%4 == 0 {
 			running.NextEnd(command.Never) // moves keys about on one of them
 		} else if n%3 == 0 {
-			running.correctAhead(command.Never, 0) // also from the middle of the heap
+			running.rescheduleAhead(command.Never, 0) // also from the middle of the heap
 		}
 		raw := e.Format.AppendEntry(nil, e)
 		decoded, err := command.NewestFormat.DecodeEntry(raw)
@@ -269,10 +269,10 @@ func TestChurnLeavesNothingBehind(t *testing.T) {
 				t.Fatalf("round %d: %v", round, r)
 			}
 		}
-		if n := tab.ends.len(); n > 2*names+1024 {
+		if n := tab.timers.len(); n > 2*names+1024 {
 			t.Fatalf("round %d: %d keys for %d locks", round, n, names)
 		}
-		if n := len(tab.freed.queue); n > 2*names+1024+2 {
+		if n := len(tab.freeLocks.queue); n > 2*names+1024+2 {
 			t.Fatalf("round %d: %d places for %d locks", round, n, names)
 		}
 	}
@@ -294,12 +294,12 @@ func TestStaleKeysDoNotMultiply(t *testing.T) {
 			command.Command{Kind: command.Acquire, Lock: "L", Client: "A", TTL: ttl})
 	}
 	tab.apply(e)
-	if tab.ends.len() != 99 {
-		t.Fatalf("%d keys for ends that came ever earlier", tab.ends.len())
+	if tab.timers.len() != 99 {
+		t.Fatalf("%d keys for ends that came ever earlier", tab.timers.len())
 	}
 	tab.apply(&command.Entry{Stamp: 300})
-	if end, ok := tab.NextEnd(command.Never); tab.ends.len() != 1 || !ok || end != 1001 {
-		t.Fatalf("%d keys, the next at %d", tab.ends.len(), end)
+	if end, ok := tab.NextEnd(command.Never); tab.timers.len() != 1 || !ok || end != 1001 {
+		t.Fatalf("%d keys, the next at %d", tab.timers.len(), end)
 	}
 	requireSound(t, tab, "after the stale keys")
 }
@@ -311,8 +311,8 @@ func TestRenewalPushesNoKey(t *testing.T) {
 	for range 1000 {
 		now := tab.Now() + 5
 		tab.apply(&command.Entry{Stamp: now, Commands: []command.Command{{Kind: command.Renew, Lock: "L", Client: "A", Version: 1, TTL: 10, Arrival: now}}})
-		if tab.ends.len() != 1 {
-			t.Fatalf("%d keys", tab.ends.len())
+		if tab.timers.len() != 1 {
+			t.Fatalf("%d keys", tab.timers.len())
 		}
 	}
 	if end, _ := tab.NextEnd(command.Never); end != tab.Now()+10 {
@@ -322,9 +322,9 @@ func TestRenewalPushesNoKey(t *testing.T) {
 
 // What a million locks needed is given back when they have gone.
 func TestHeapShrinks(t *testing.T) {
-	var h deadlines
+	var h timerHeap
 	for i := range 100_000 {
-		h.push(deadline{end: command.Time(i * 7919 % 100_003)})
+		h.push(timer{end: command.Time(i * 7919 % 100_003)})
 	}
 	last := command.Time(-1)
 	for h.len() > 0 {
@@ -334,7 +334,7 @@ func TestHeapShrinks(t *testing.T) {
 		last = h.at(0).end
 		h.pop()
 	}
-	if room := len(h.pages) * pageKeys; room > 10_000 {
+	if room := len(h.pages) * timersPerPage; room > 10_000 {
 		t.Fatalf("room for %d keys is left", room)
 	}
 }
@@ -343,9 +343,9 @@ func TestHeapShrinks(t *testing.T) {
 // longer than an election.
 func TestHeapIsNeverCopied(t *testing.T) {
 	const keys, each, most = 200_000, 1000, 1 << 20
-	var h deadlines
+	var h timerHeap
 	var before, after runtime.MemStats
-	for _, step := range []func(){func() { h.push(deadline{}) }, h.pop} {
+	for _, step := range []func(){func() { h.push(timer{}) }, h.pop} {
 		for range keys / each {
 			runtime.ReadMemStats(&before)
 			for range each {
@@ -362,7 +362,7 @@ func TestHeapIsNeverCopied(t *testing.T) {
 // Keys of one instant come in the order of kind, lock and number, however they
 // were pushed.
 func TestKeysOfOneInstant(t *testing.T) {
-	want := []deadline{
+	want := []timer{
 		{end: 1, kind: endDetach, lock: "z", number: 9},
 		{end: 2, kind: endHeld, lock: "a"},
 		{end: 2, kind: endHeld, lock: "b"},
@@ -373,7 +373,7 @@ func TestKeysOfOneInstant(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(3, 4))
 	for range 100 {
-		var h deadlines
+		var h timerHeap
 		for _, i := range rng.Perm(len(want)) {
 			h.push(want[i])
 		}
@@ -433,9 +433,9 @@ func TestStaleKeysGoAFewAtATime(t *testing.T) {
 		apply(takeFor(fmt.Sprint(i), "A", span, 0), readersOf("shared", 1, span)[0], waitOf(fmt.Sprint(i), span))
 	}
 	for i := range 20 * stay {
-		before := tab.ends.len()
+		before := tab.timers.len()
 		apply(waitOf("B", command.Span(1+i*7919%stay)*twinSecond), command.Command{Kind: command.Cancel, Lock: "held", Client: "B"})
-		if n := tab.ends.len(); n < before-10 || n > 3*3*stay {
+		if n := tab.timers.len(); n < before-10 || n > 3*3*stay {
 			t.Fatalf("wait %d: %d keys, and %d before it", i, n, before)
 		}
 	}
@@ -456,8 +456,8 @@ func TestKeysGoWithTheirLocks(t *testing.T) {
 		e := roomyEntry(0, command.Command{Kind: command.Release, Lock: "a", Client: reader.Client, Version: int64(i + 1)})
 		tab.apply(&e)
 	}
-	if tab.HeldCount() != 0 || tab.ends.len() > shares/5 {
-		t.Errorf("%d keys for %d held locks", tab.ends.len(), tab.HeldCount())
+	if tab.HeldCount() != 0 || tab.timers.len() > shares/5 {
+		t.Errorf("%d keys for %d held locks", tab.timers.len(), tab.HeldCount())
 	}
 	requireSound(t, tab, "after the releases")
 }
@@ -479,8 +479,8 @@ func TestStaleKeysWithLongNamesTakeLittleMemory(t *testing.T) {
 		now += twinSecond
 	}
 	var names int64
-	for i := range tab.ends.len() {
-		names += int64(len(tab.ends.at(i).lock))
+	for i := range tab.timers.len() {
+		names += int64(len(tab.timers.at(i).lock))
 	}
 	if names > tab.bytes()/2 {
 		t.Errorf("the keys keep %d bytes of names, and the table counts %d bytes", names, tab.bytes())
@@ -505,15 +505,15 @@ func TestEqualKeysOfAWaiterDoNotPileUp(t *testing.T) {
 		apply(wait)
 		now += 3 * twinSecond
 	}
-	if tab.queue.len() != waiters || tab.ends.len() > 20*waiters {
-		t.Errorf("%d keys for %d waiters", tab.ends.len(), tab.queue.len())
+	if tab.queue.len() != waiters || tab.timers.len() > 20*waiters {
+		t.Errorf("%d keys for %d waiters", tab.timers.len(), tab.queue.len())
 	}
 	requireSound(t, tab, "after the claims")
 }
 
 // The first entry after an instant must correct all its keys. So a crowd must go before it.
 func TestOutdatedKeysOfOneInstantGoAheadOfTime(t *testing.T) {
-	const locks, ttl = crowdKeys + 3*crowdLooks/2, 100 * twinSecond
+	const locks, ttl = burstTimers + 3*burstLookups/2, 100 * twinSecond
 	tab := newTable()
 	take, renew := roomyEntry(0), roomyEntry(0)
 	take.Bounds.Locks = locks
@@ -528,8 +528,8 @@ func TestOutdatedKeysOfOneInstantGoAheadOfTime(t *testing.T) {
 	hash, instant := tab.Hash(), tab.Now().Plus(ttl)
 	afterTidy := func(now command.Time) (due int) {
 		tab.Tidy(now)
-		for i := range tab.ends.len() {
-			if tab.ends.at(i).end == instant {
+		for i := range tab.timers.len() {
+			if tab.timers.at(i).end == instant {
 				due++
 			}
 		}
@@ -541,11 +541,11 @@ func TestOutdatedKeysOfOneInstantGoAheadOfTime(t *testing.T) {
 	}
 	for range 4 {
 		before := due
-		if due = afterTidy(instant - command.Time(10*twinSecond)); due < before-crowdLooks {
+		if due = afterTidy(instant - command.Time(10*twinSecond)); due < before-burstLookups {
 			t.Fatalf("one turn has moved %d keys", before-due)
 		}
 	}
-	if end, _ := tab.NextEnd(instant); due > crowdKeys || end != instant || tab.Hash() != hash {
-		t.Errorf("%d keys are left, and the next end is at %d; want at most %d, and %d", due, end, crowdKeys, instant)
+	if end, _ := tab.NextEnd(instant); due > burstTimers || end != instant || tab.Hash() != hash {
+		t.Errorf("%d keys are left, and the next end is at %d; want at most %d, and %d", due, end, burstTimers, instant)
 	}
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
-// How grants begin and end.
+// This file begins and ends the grants of the lock table (statemachine.go), and promotes waiters (waitqueue.go).
 //
-// The grant with the smallest token is part of its lock's record. A lock that is held alone
-// has nothing else. Further grants of a shared lock are records of their own, in a shareSet.
-// Below, a *lockRecord named g is either of the two, and saveGrant writes it back.
+// The grant with the smallest token is the first grant, and is stored in its lock's record. An exclusive lock has no
+// other. The other grants of a shared lock are separate records in the shareSet. A *lockRecord named g can be either
+// kind, and saveGrant writes it back to the right place.
 
 // grantTo returns the grant of a caller, or nil.
 func (t *table) grantTo(l *openLock, id command.Caller) *lockRecord {
@@ -38,18 +38,18 @@ func (t *table) grantWith(l *openLock, c *command.Command) *lockRecord {
 	return g
 }
 
-// openShare returns a copy of a further grant, or nil. It is valid until the next one is
-// opened or given.
+// openShare returns a copy of a grant in the shareSet, or nil. The copy is valid until the next call of openShare or
+// addGrant.
 func (t *table) openShare(l *openLock, token int64) *lockRecord {
 	share, ok := t.shares.tree.get(l.id, token)
 	if !ok {
 		return nil
 	}
-	l.further = share
-	return &l.further
+	l.otherShare = share
+	return &l.otherShare
 }
 
-// saveGrant writes a grant back, and schedules its end.
+// saveGrant writes a grant back, and schedules its expiry.
 func (t *table) saveGrant(l *openLock, g *lockRecord) {
 	l.dirty = true
 	if g != &l.lockRecord {
@@ -58,7 +58,7 @@ func (t *table) saveGrant(l *openLock, g *lockRecord) {
 }
 
 func (t *table) saveShare(g *lockRecord) {
-	t.standGrant(g, uint64(g.version))
+	t.scheduleGrant(g, uint64(g.version))
 	t.shares.put(g)
 }
 
@@ -70,7 +70,7 @@ func (t *table) fits(l *lockRecord, want command.Share) bool {
 	if !l.shared() || !want.IsSet() {
 		return false
 	}
-	first, others := l.terms.share, t.shares.tallies[l.id]
+	first, others := l.options.share, t.shares.tallies[l.id]
 	limit := min(first.Limit, want.Limit)
 	if len(others.limits) > 0 {
 		limit = min(limit, others.limits[0])
@@ -78,8 +78,8 @@ func (t *table) fits(l *lockRecord, want command.Share) bool {
 	return 1+len(others.limits) < maxHolders && int64(first.Weight)+others.weight+int64(want.Weight) <= int64(limit)
 }
 
-// admits reports whether an Acquire is granted without waiting. It must fit, and must not
-// pass a waiter of the same or a higher priority.
+// admits reports whether an Acquire is granted without waiting. It must fit, and must not overtake a waiter of the same
+// or a higher priority.
 func (t *table) admits(l *lockRecord, c *command.Command) bool {
 	if !t.fits(l, c.Share) {
 		return false
@@ -92,46 +92,46 @@ func (t *table) admits(l *lockRecord, c *command.Command) bool {
 	return !waits && c.Priority > first.priority
 }
 
-// grant is what a new holder gets, besides a token.
-type grant struct {
-	id    command.Caller
-	end   command.Time
-	terms *terms
-	flags lockFlags
+// grantSpec describes a new grant, except for its token.
+type grantSpec struct {
+	id      command.Caller
+	end     command.Time
+	options *acquireOptions
+	flags   lockFlags
 }
 
-// give makes a grant with the next token.
-func (t *table) give(l *openLock, with grant) *lockRecord {
+// addGrant adds a grant with the next token.
+func (t *table) addGrant(l *openLock, with grantSpec) *lockRecord {
 	g := &l.lockRecord
 	if l.held() {
-		l.further = lockRecord{id: l.id}
-		g = &l.further
+		l.otherShare = lockRecord{id: l.id}
+		g = &l.otherShare
 	} else {
 		t.held++
 	}
-	t.token++
+	t.lastToken++
 	t.granted++
 	g.owner, g.request = with.id.Client, with.id.Request
-	g.version, g.end, g.since = t.token, with.end, t.wall
-	g.terms, g.flags = with.terms, with.flags
-	l.known, l.modified = true, t.wall
+	g.version, g.end, g.since = t.lastToken, with.end, t.wall
+	g.options, g.flags = with.options, with.flags
+	l.exists, l.modified = true, t.wall
 	t.saveGrant(l, g)
 	return g
 }
 
-// unclaim shortens a grant of which nobody has been told.
-func (t *table) unclaim(l *openLock, g *lockRecord) {
+// markUnclaimed shortens a grant whose caller has disconnected before it got the answer.
+func (t *table) markUnclaimed(l *openLock, g *lockRecord) {
 	g.flags = g.flags&^lockOneCall | lockUnclaimed
-	if end := t.at.Plus(detachWindow); end < g.end {
+	if end := t.now.Plus(reconnectWindow); end < g.end {
 		g.end, l.modified = end, t.wall
 	}
 	t.saveGrant(l, g)
 }
 
-// settle ends grants whose time was over when the command arrived, or before this entry:
-// the first grant, and the one that the command names. So a command meets them as they
-// were at its arrival, however long the entry took. Other shares end in the sweep.
-func (t *table) settle(l *openLock, c *command.Command, due command.Time) {
+// expireBeforeCommand expires the grants that matter to a command, if they were due when it arrived: the lock's first
+// grant, and the caller's own share. So the command sees the lock as it was at its arrival, however long the entry took
+// to commit. sweep expires the other shares.
+func (t *table) expireBeforeCommand(l *openLock, c *command.Command, due command.Time) {
 	for l.held() && l.end <= due {
 		t.expire(l, &l.lockRecord, due)
 	}
@@ -150,41 +150,42 @@ func (t *table) settle(l *openLock, c *command.Command, due command.Time) {
 	}
 }
 
-// expire is endGrant for a grant whose time has passed.
+// expire ends a grant whose TTL has run out.
 func (t *table) expire(l *openLock, g *lockRecord, due command.Time) (promoted int) {
-	if g.flags&(lockUnclaimed|lockOneCall) != 0 && t.follows(forgetsUnheard) {
-		g.flags &^= lockRetried // its caller may not have been told, and be on its way
+	if g.flags&(lockUnclaimed|lockOneCall) != 0 && t.hasRule(retriesUndeliveredGrants) {
+		g.flags &^= lockRetried // its caller may never have got the answer, so its retry may take the lock again
 	}
 	t.expired++
 	return t.endGrant(l, g, fsm.Expired, due)
 }
 
-// endGrant ends a grant and serves the queue. It returns how many waiters got the lock.
+// endGrant ends a grant, and promotes waiters. It returns their number. Waiters that expire at or before due are
+// removed instead.
 func (t *table) endGrant(l *openLock, g *lockRecord, how fsm.EndKind, due command.Time) (promoted int) {
-	held := max(0, t.wall-g.since) // by two leaders' wall clocks, perhaps: it is for people
-	t.endings = append(t.endings, fsm.End{
+	held := max(0, t.wall-g.since) // only for statistics, because it may compare the wall clocks of two leaders
+	t.endedGrants = append(t.endedGrants, fsm.End{
 		Lock: l.id, Owner: g.owner, Token: g.version, Held: held, How: how,
 		Unclaimed: g.flags&lockUnclaimed != 0, AwaitedShare: l.waiters > 0 && l.shared(),
 	})
 	t.ended++
 	t.heldFor += held
-	l.usual = l.usual.after(held)
+	l.usualHold = l.usualHold.after(held)
 	if g.flags&lockRetried != 0 {
-		t.remember(l.id, g.holder(), denial{})
+		t.remember(l.id, g.holder(), rejection{})
 	}
 	t.dropGrant(l, g)
 	from := len(t.events)
-	if promoted = t.serve(l, due); promoted == 0 {
-		t.freeings++
+	if promoted = t.promoteWaiters(l, due); promoted == 0 {
+		t.freeCount++
 	}
 	if !l.held() {
-		t.listFree(l)
+		t.keepAsFree(l)
 	}
-	t.showLock(l, from)
+	t.completeEvents(l, from)
 	return promoted
 }
 
-// dropGrant takes a grant out of the lock. If it was the first, the next one moves up.
+// dropGrant removes a grant from its lock. If it was the first grant, the next share takes its place.
 func (t *table) dropGrant(l *openLock, g *lockRecord) {
 	l.modified, l.dirty = t.wall, true
 	if g != &l.lockRecord {
@@ -194,47 +195,45 @@ func (t *table) dropGrant(l *openLock, g *lockRecord) {
 	if l.shared() {
 		if next, ok := t.shares.tree.first(l.id); ok {
 			t.shares.remove(&next)
-			next.modified, next.key, next.waiters, next.usual = l.modified, l.key, l.waiters, l.usual
+			next.modified, next.timerAt, next.waiters, next.usualHold = l.modified, l.timerAt, l.waiters, l.usualHold
 			l.lockRecord = next
 			return
 		}
 	}
 	t.held--
-	l.owner, l.request, l.terms, l.flags = "", "", nil, 0
+	l.owner, l.request, l.options, l.flags = "", "", nil, 0
 }
 
-// listFree keeps a lock that has become free listed for a while.
-func (t *table) listFree(l *openLock) {
-	l.since, l.end = int64(t.freeings), t.at.Plus(listedFor)
-	t.freed.add(freedLock{id: l.id, place: t.freeings, end: l.end})
-	for t.freed.len() > maxFreed {
-		t.dropFreed()
+// keepAsFree keeps the record of a released lock for freeLockRetention, so that listings show it.
+func (t *table) keepAsFree(l *openLock) {
+	l.since, l.end = int64(t.freeCount), t.now.Plus(freeLockRetention)
+	t.freeLocks.add(freeLock{id: l.id, order: t.freeCount, end: l.end})
+	for t.freeLocks.len() > maxFreeLocks {
+		t.dropOldestFree()
 	}
 }
 
-// endWait takes a waiter out of the queue, and serves those behind it. It returns how many
-// of them got the lock.
+// endWait removes a waiter, and promotes the shares that it has blocked. It returns their number.
 func (t *table) endWait(l *openLock, w *waiter, kind fsm.EventKind, due command.Time) (promoted int) {
 	from := len(t.events)
-	t.leave(l, w, kind)
-	promoted = t.serve(l, due)
-	t.showLock(l, from)
+	t.removeWaiter(l, w, kind)
+	promoted = t.promoteWaiters(l, due)
+	t.completeEvents(l, from)
 	return promoted
 }
 
-// serve grants the lock to the first waiter for as long as that one fits. A first waiter
-// whose own end is not after due leaves instead. The queue of a lock that is held alone is
-// not touched.
-func (t *table) serve(l *openLock, due command.Time) (promoted int) {
+// promoteWaiters grants the lock to the first waiter, and repeats that while the next one fits. It removes a first
+// waiter that expires at or before due. It does nothing while the lock is held exclusively.
+func (t *table) promoteWaiters(l *openLock, due command.Time) (promoted int) {
 	for l.waiters > 0 && (!l.held() || l.shared()) {
 		w, _ := t.queue.first(l.id)
 		switch end, _ := w.end(); {
 		case end <= due:
-			t.leave(l, &w, w.ending())
-		case !t.fits(&l.lockRecord, w.terms.wants()):
+			t.removeWaiter(l, &w, w.expiryEvent())
+		case !t.fits(&l.lockRecord, w.options.requestedShare()):
 			return promoted
-		case w.flags&waiterDetached != 0 && t.follows(shortTurns) && w.turnEnd() <= t.at:
-			t.leave(l, &w, fsm.Lapsed)
+		case w.flags&waiterDetached != 0 && t.hasRule(limitsDetachedGrants) && w.promotableUntil() <= t.now:
+			t.removeWaiter(l, &w, fsm.Lapsed)
 		default:
 			t.promote(l, &w)
 			promoted++
@@ -243,30 +242,31 @@ func (t *table) serve(l *openLock, due command.Time) (promoted int) {
 	return promoted
 }
 
-// promote makes a waiter a holder.
+// promote makes a waiter a holder. The grant of a detached waiter is unclaimed: it expires soon, unless its caller
+// reconnects.
 func (t *table) promote(l *openLock, w *waiter) {
-	g := grant{id: w.identity(), end: t.at.Plus(w.ttl), terms: w.terms}
+	g := grantSpec{id: w.identity(), end: t.now.Plus(w.ttl), options: w.options}
 	if w.flags&waiterRetried != 0 {
 		g.flags = lockRetried
 	}
 	switch {
 	case w.flags&waiterDetached != 0:
 		g.end = w.detachEnd
-		if t.follows(shortTurns) {
-			g.end = w.turnEnd()
+		if t.hasRule(limitsDetachedGrants) {
+			g.end = w.promotableUntil()
 		}
 		g.flags |= lockUnclaimed
-	case w.flags&waiterOneCall != 0 && t.follows(command.KnowsWhoIsTold):
+	case w.flags&waiterOneCall != 0 && t.hasRule(command.TracksDelivery):
 		g.flags |= lockOneCall
 	}
-	t.leave(l, w, fsm.Granted)
-	own, event := t.give(l, g), &t.events[len(t.events)-1]
+	t.removeWaiter(l, w, fsm.Granted)
+	own, event := t.addGrant(l, g), &t.events[len(t.events)-1]
 	event.Claim, event.Lock = own.onlyClaim(), l.viewOf(own)
 }
 
-// showLock completes the events of one step. They show the lock as it is when the step is
-// done: in between it may be free and have waiters. A new holder sees its own grant.
-func (t *table) showLock(l *openLock, from int) {
+// completeEvents adds the state of the lock to the events from the index from on. It runs after a whole change, because
+// in the middle of one, a lock can be free and have waiters. The event of a new holder shows its own grant.
+func (t *table) completeEvents(l *openLock, from int) {
 	for i := from; i < len(t.events); i++ {
 		if event := &t.events[i]; event.Kind == fsm.Granted {
 			event.Lock.Waiters = l.waiters
@@ -276,7 +276,7 @@ func (t *table) showLock(l *openLock, from int) {
 	}
 }
 
-// shareTree holds the further grants of all locks, by lock and token.
+// shareTree holds all grants but the first of each lock, by lock and token.
 type shareTree struct{ *btree.BTreeG[lockRecord] }
 
 func shareLess(a, b lockRecord) bool {
@@ -292,7 +292,7 @@ func (t shareTree) get(lock string, token int64) (lockRecord, bool) {
 	return t.Get(lockRecord{lock, lockState{version: token}})
 }
 
-// of calls fn for the further grants of a lock, until it returns false.
+// of calls fn for the shares of a lock in this tree, until fn returns false.
 func (t shareTree) of(lock string, fn func(g lockRecord) bool) {
 	t.AscendGreaterOrEqual(lockRecord{id: lock}, func(g lockRecord) bool { return g.id == lock && fn(g) })
 }
@@ -305,8 +305,7 @@ func (t shareTree) first(lock string) (first lockRecord, ok bool) {
 	return first, ok
 }
 
-// shareSet is the tree of further grants, and what is derived from it. With these, no
-// command has to walk the holders of a lock.
+// shareSet is the shareTree with its derived indexes, so that no command has to scan the holders of a lock.
 type shareSet struct {
 	tree shareTree
 	sum  uint64
@@ -317,7 +316,7 @@ type shareSet struct {
 	tallies map[string]tally    // by lock
 }
 
-// tally sums up the further grants of one lock.
+// tally summarizes the shares of one lock in the shareSet.
 type tally struct {
 	weight int64
 	limits []int32 // one for each grant, the smallest first
@@ -338,7 +337,7 @@ func (s *shareSet) put(g *lockRecord) {
 	s.bytes += g.bytes()
 	s.usage.add(g.owner, 1, g.bytes())
 	s.index[callerKey{g.id, g.holder()}] = g.version
-	share, all := g.terms.share, s.tallies[g.id]
+	share, all := g.options.share, s.tallies[g.id]
 	i, _ := slices.BinarySearch(all.limits, share.Limit)
 	s.tallies[g.id] = tally{all.weight + int64(share.Weight), slices.Insert(all.limits, i, share.Limit)}
 }
@@ -350,14 +349,14 @@ func (s *shareSet) remove(g *lockRecord) {
 	s.bytes -= old.bytes()
 	s.usage.add(old.owner, -1, old.bytes())
 	delete(s.index, callerKey{old.id, old.holder()})
-	share, all := old.terms.share, s.tallies[old.id]
+	share, all := old.options.share, s.tallies[old.id]
 	if len(all.limits) == 1 {
 		delete(s.tallies, old.id)
 		return
 	}
 	i, _ := slices.BinarySearch(all.limits, share.Limit)
 	limits := slices.Delete(all.limits, i, i+1)
-	if cap(limits) > 4*len(limits) { // no limit of bytes counts the shares that have ended
+	if cap(limits) > 4*len(limits) { // the table's limit on bytes does not count unused capacity
 		limits = slices.Clone(limits)
 	}
 	s.tallies[old.id] = tally{all.weight - int64(share.Weight), limits}

@@ -81,7 +81,7 @@ func TestInfoCost(t *testing.T) {
 		entry command.Entry
 		cost  int
 	}{
-		{roomyEntry(0, append(readersOf("z", 5, 9*twinSecond), takeMany(sweepCap+1)...)...), 0},
+		{roomyEntry(0, append(readersOf("z", 5, 9*twinSecond), takeMany(maxExpiriesPerEntry+1)...)...), 0},
 		{roomyEntry(2 * twinSecond), 4},
 		{roomyEntry(2 * twinSecond), 0},
 	} {
@@ -100,8 +100,8 @@ func TestShareOutlivesCompaction(t *testing.T) {
 		e.Commands = append(e.Commands, c, command.Command{Kind: command.Release, Lock: "a", Client: "R", Version: int64(3 + i)})
 	}
 	tab.apply(&e)
-	if end, _ := tab.NextEnd(command.Never); end != command.Time(twinSecond) || tab.ends.len() > 1100 {
-		t.Errorf("the next of %d ends is %d", tab.ends.len(), end)
+	if end, _ := tab.NextEnd(command.Never); end != command.Time(twinSecond) || tab.timers.len() > 1100 {
+		t.Errorf("the next of %d ends is %d", tab.timers.len(), end)
 	}
 }
 
@@ -238,22 +238,22 @@ func pinSnapshot(t *testing.T, version byte, state *frozen) {
 // A snapshot may come from a peer. Grants that the rules do not allow are refused, also if
 // checksums and hash are right.
 func TestImpossibleSharesAreNotLoaded(t *testing.T) {
-	share := func(weight, limit int32) *terms {
-		return keepTerms(nil, command.Share{Weight: weight, Limit: limit}, 0)
+	share := func(weight, limit int32) *acquireOptions {
+		return newAcquireOptions(nil, command.Share{Weight: weight, Limit: limit}, 0)
 	}
 	for name, change := range map[string]func(first, second *lockRecord){
 		"":                    func(_, _ *lockRecord) {},
-		"too much weight":     func(_, g *lockRecord) { g.terms = share(2, 3) },
-		"no weight":           func(_, g *lockRecord) { g.terms = share(0, 3) },
-		"the first is alone":  func(l, _ *lockRecord) { l.terms = nil },
-		"the first is free":   func(l, _ *lockRecord) { l.owner, l.request, l.terms = "", "", nil },
-		"the second is alone": func(_, g *lockRecord) { g.terms = nil },
+		"too much weight":     func(_, g *lockRecord) { g.options = share(2, 3) },
+		"no weight":           func(_, g *lockRecord) { g.options = share(0, 3) },
+		"the first is alone":  func(l, _ *lockRecord) { l.options = nil },
+		"the first is free":   func(l, _ *lockRecord) { l.owner, l.request, l.options = "", "", nil },
+		"the second is alone": func(_, g *lockRecord) { g.options = nil },
 		"the same token":      func(l, g *lockRecord) { g.version = l.version },
 		"the same caller":     func(l, g *lockRecord) { g.owner = l.owner },
 		"no request":          func(_, g *lockRecord) { g.request = "" },
 	} {
-		first := lockRecord{"a", lockState{owner: "A", request: "r", version: 1, end: 9, terms: share(1, 2)}}
-		second := lockRecord{"a", lockState{owner: "B", request: "r", version: 2, end: 9, terms: share(1, 2)}}
+		first := lockRecord{"a", lockState{owner: "A", request: "r", version: 1, end: 9, options: share(1, 2)}}
+		second := lockRecord{"a", lockState{owner: "B", request: "r", version: 2, end: 9, options: share(1, 2)}}
 		change(&first, &second)
 		var file bytes.Buffer
 		state := sharedTable()

@@ -11,52 +11,56 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// This file holds the record of a lock, and the btree in which the lock table (statemachine.go) keeps those records. A
+// command opens a copy of one record, changes it, and closes it again. statemachine_grants.go has the rules for grants.
+
 type lockFlags uint8
 
-// Why lockOneCall exists: if a caller leaves while its grant is being committed, its member writes
-// a Detach to free the lock soon. But calls of one requester share grants. If any was told the longer
-// end, shortening makes two holders. So the flag means that the entries applied so far tell at most
-// one call of this grant. A member writes that Detach only if its caller was not told, and never will
-// be. If the Detach comes before another call, that call finds the grant unclaimed, and gets a new
-// end. A read grants nothing: a reader must renew or acquire before it relies on the lock.
+// If a caller disconnects while its grant is being committed, its member proposes a Detach, which shortens the grant so
+// that others get the lock soon. That is safe only if no other call of the same caller has learned the longer expiry
+// time. Otherwise the lock would have two holders.
+//
+// So lockOneCall says that the entries so far report this grant to at most one call. A member proposes the Detach only
+// if its own call did not get that answer, and never will. A call that comes after the Detach finds the grant
+// unclaimed, and gets a full TTL. Reads do not count, because a reader must renew or acquire before it relies on a
+// lock.
 const (
-	lockUnclaimed lockFlags = 1 << iota // granted to a detached wait: a call must claim it before its end
-	lockRetried                         // an attempt > 1 of the holder's request was seen
-	lockOneCall                         // not more than one call has been told of the grant, or will be
-	lockInDoubt                         // see fsm.InDoubt
+	lockUnclaimed lockFlags = 1 << iota // its caller is disconnected, and the grant expires soon unless a retry claims it
+	lockRetried                         // its request was retried, so a delayed attempt may still arrive
+	lockOneCall                         // at most one call learns of the grant
+	lockInDoubt                         // recovered from a log that may lack its end; see table.regrant
 )
 
-// lockRecord is what the table knows about one lock, held or free. Of several grants it
-// has the first. Each further one is a record too, without modified, waiters and usual.
+// lockRecord is a held or released lock, with its first grant. The other grants of a shared lock are lockRecords too,
+// but do not use modified, waiters and usualHold.
 type lockRecord struct {
 	id string
 	lockState
 }
 
-// lockState is the part that changes. There may be millions of them, so that
-// its size is watched: with its generation it fills a 96-byte cell.
+// lockState is the part of a lockRecord that changes. There may be millions, so keep it small: a lockCell now fills 96
+// bytes exactly.
 type lockState struct {
 	owner   string // "" when free
 	request string
 	version int64 // the token of the grant, or of the last one
 
-	end command.Time // held: of the grant; free: when the lock is no longer listed
-	// since is the wall clock of the grant, µs; of a free lock its place in
-	// the order of freeing.
+	end command.Time // when the grant expires, or when a released lock is dropped
+	// since is the wall clock of the grant, in µs. In a released lock, it is the order in the freeLockQueue.
 	since    int64
-	modified int64  // wall clock of the last change, µs
-	terms    *terms // of the grant
+	modified int64           // wall clock of the last change, µs
+	options  *acquireOptions // of the grant
 
-	key     command.Time // derived: the earliest deadline that stands for it, 0 if none
-	waiters int32        // derived: the length of its queue
-	flags   lockFlags
-	usual   holdTime // derived: how long it was held lately
+	timerAt   command.Time // derived: the time of its earliest timer, or 0
+	waiters   int32        // derived: the length of its queue
+	flags     lockFlags
+	usualHold holdTime // derived: how long recent grants have lasted
 }
 
 func (l *lockRecord) held() bool { return l.owner != "" }
 
 // shared reports whether the lock is held by shares.
-func (l *lockRecord) shared() bool { return l.terms.wants().IsSet() }
+func (l *lockRecord) shared() bool { return l.options.requestedShare().IsSet() }
 
 func (l *lockRecord) holder() command.Caller {
 	return command.Caller{Client: l.owner, Request: l.request}
@@ -66,7 +70,7 @@ func (l *lockRecord) heldBy(id command.Caller) bool {
 	return l.owner == id.Client && l.request == id.Request
 }
 
-// onlyClaim is the token of the grant if one call at most is told of it, else 0.
+// onlyClaim returns the token if the grant has lockOneCall, and otherwise 0. A Detach passes it back.
 func (l *lockRecord) onlyClaim() uint64 {
 	if l.flags&lockOneCall == 0 {
 		return 0
@@ -74,9 +78,9 @@ func (l *lockRecord) onlyClaim() uint64 {
 	return uint64(l.version)
 }
 
-// bytes is what a lock counts in the table's limit (internal/model/locktable).
+// bytes returns the lock's size, as the table's limit on bytes counts it.
 func (l *lockRecord) bytes() int64 {
-	return lockBytes + int64(len(l.id)+len(l.owner)+len(l.request)) + l.terms.bytes()
+	return lockBytes + int64(len(l.id)+len(l.owner)+len(l.request)) + l.options.bytes()
 }
 
 func (l *lockRecord) view() command.Lock {
@@ -85,7 +89,7 @@ func (l *lockRecord) view() command.Lock {
 		Version: l.version, Modified: l.modified, Waiters: l.waiters,
 	}
 	if l.held() {
-		v.End, v.Acquired, v.Metadata = l.end, l.since, l.terms.pairs()
+		v.End, v.Acquired, v.Metadata = l.end, l.since, l.options.pairs()
 	}
 	if l.flags&lockInDoubt != 0 {
 		v.Request = fsm.RecoveredRequest(l.version)
@@ -93,7 +97,7 @@ func (l *lockRecord) view() command.Lock {
 	return v
 }
 
-// viewOf shows the lock with one of its grants.
+// viewOf returns the state of the lock, with g as its grant.
 func (l *lockRecord) viewOf(g *lockRecord) command.Lock {
 	v := g.view()
 	v.Modified, v.Waiters = l.modified, l.waiters
@@ -105,10 +109,10 @@ func (l *lockRecord) viewOf(g *lockRecord) command.Lock {
 
 func (l *lockRecord) hash() uint64 { return l.hashAfter(hashOfID(l.id)) }
 
-// hashOfID begins the hash of a record. All states of one lock have it in common.
+// hashOfID hashes the name of a lock, so that an update can reuse that for the old and the new state.
 func hashOfID(id string) uint64 { return codec.HashString(codec.HashSeed+1, id) }
 
-// hashAfter finishes what hashOfID began.
+// hashAfter continues the result of hashOfID with the state.
 func (l *lockState) hashAfter(id uint64) uint64 {
 	h := codec.HashString(id, l.owner)
 	h = codec.HashString(h, l.request)
@@ -117,63 +121,63 @@ func (l *lockState) hashAfter(id uint64) uint64 {
 	h = codec.HashWord(h, uint64(l.since))
 	h = codec.HashWord(h, uint64(l.modified))
 	h = codec.HashWord(h, uint64(l.flags))
-	return codec.HashEnd(l.terms.hash(h))
+	return codec.HashEnd(l.options.hash(h))
 }
 
-// terms are what an Acquire brings along. They never change. A nil *terms has no metadata
-// and wants the lock alone: most grants and waiters need no more.
-type terms struct {
+// acquireOptions are the optional parts of an Acquire, which its waiter and its grant keep. They are immutable. Most
+// requests have none, and store a nil pointer: an exclusive lock without metadata.
+type acquireOptions struct {
 	metadata command.Metadata
 	share    command.Share
-	asker    uint64 // of every Acquire that has met the wait or grant; 0 if they differ
+	sender   uint64 // see table.senderOf; 0 if several clients have sent this request
 }
 
-// keepTerms returns what a record keeps of a command. It does not point into the command,
-// so the entry can be freed.
-func keepTerms(m command.Metadata, share command.Share, asker uint64) *terms {
-	if len(m) == 0 && !share.IsSet() && asker == 0 {
+// newAcquireOptions returns nil if all options are empty. The result does not point into the command, so the entry can
+// be garbage collected.
+func newAcquireOptions(m command.Metadata, share command.Share, sender uint64) *acquireOptions {
+	if len(m) == 0 && !share.IsSet() && sender == 0 {
 		return nil
 	}
-	return &terms{m, share, asker}
+	return &acquireOptions{m, share, sender}
 }
 
-func (t *terms) onlyAsker() uint64 {
+func (t *acquireOptions) onlySender() uint64 {
 	if t == nil {
 		return 0
 	}
-	return t.asker
+	return t.sender
 }
 
-// alsoAskedBy returns the terms after one more Acquire of the same identity.
-func (t *terms) alsoAskedBy(asker uint64) *terms {
-	if t.onlyAsker() == 0 || t.asker == asker {
+// alsoSentBy returns the options after another Acquire of the same caller, from sender.
+func (t *acquireOptions) alsoSentBy(sender uint64) *acquireOptions {
+	if t.onlySender() == 0 || t.sender == sender {
 		return t
 	}
-	return keepTerms(t.metadata, t.share, 0)
+	return newAcquireOptions(t.metadata, t.share, 0)
 }
 
-func (t *terms) pairs() command.Metadata {
+func (t *acquireOptions) pairs() command.Metadata {
 	if t == nil {
 		return nil
 	}
 	return t.metadata
 }
 
-func (t *terms) wants() command.Share {
+func (t *acquireOptions) requestedShare() command.Share {
 	if t == nil {
 		return command.Share{}
 	}
 	return t.share
 }
 
-func (t *terms) bytes() (n int64) {
+func (t *acquireOptions) bytes() (n int64) {
 	for _, p := range t.pairs() {
 		n += pairBytes + int64(len(p.Key)+len(p.Value))
 	}
 	return n
 }
 
-func (t *terms) hash(h uint64) uint64 {
+func (t *acquireOptions) hash(h uint64) uint64 {
 	if t == nil {
 		return h
 	}
@@ -184,31 +188,28 @@ func (t *terms) hash(h uint64) uint64 {
 	if t.share.IsSet() {
 		h = codec.HashWord(h, uint64(t.share.Weight)<<32|uint64(t.share.Limit))
 	}
-	if t.asker != 0 {
-		h = codec.HashWord(codec.HashWord(h, 0), t.asker) // no share is 0
+	if t.sender != 0 {
+		h = codec.HashWord(codec.HashWord(h, 0), t.sender) // the 0 keeps a sender from hashing like a share
 	}
 	return h
 }
 
-// lockTree holds the locks by id, by value: what get returned does not change
-// when put writes the same lock, nor does what a clone holds.
+// lockTree holds the locks by name. It behaves as if it stored values: a later put changes neither the result of get
+// nor a clone.
 //
-// Inside, the items of the tree are small and point to cells. A cell that was
-// made after the last clone belongs to this tree alone and is written in place;
-// any other is shared with a clone, and a write puts a new cell beside it. With
-// whole records as items each write would walk the tree twice, comparing by
-// copies of them, and half-full nodes (as a load in order leaves them) would
-// cost a third more memory than the budget.
+// The items of the btree are small, and point to cells. A cell that was created after the last clone is updated in
+// place. An older one may be shared with a clone, so an update replaces it. With whole records as items, each update
+// would search the tree twice and copy records for each comparison, and the half-full nodes that loading a snapshot
+// leaves would take a third more memory.
 type lockTree struct {
 	tree  *btree.BTreeG[lockItem]
 	sum   uint64
-	bytes int64 // derived: of all locks
-	usage usage // derived: of the grants
-	// gen counts the clones. A cell may be written in place iff it has it.
+	bytes int64 // derived: the size of all locks
+	usage usage // derived: for quotas
+	// gen counts the clones. Only a cell with the same gen may be updated in place.
 	gen uint64
-	// recent is a cache of items, by the hash of the id. Names that are locked
-	// all the time are found here, in a table of any size. nil in a table that
-	// is too small to need it, and in a clone, which many may read at once.
+	// recent caches items by the hash of their names, so that frequently used locks need no search. It is nil in a
+	// small table, and in a clone, which several goroutines may read at once.
 	recent []lockItem
 }
 
@@ -224,7 +225,7 @@ type lockCell struct {
 
 const (
 	recentLocks = 1 << 12 // slots of the cache
-	smallTree   = 64      // locks that are found without one as fast
+	smallTree   = 64      // up to this size, a search is as fast as the cache
 )
 
 func newLockTree() lockTree {
@@ -247,7 +248,7 @@ func (t *lockTree) put(l *lockRecord) {
 	t.replace(item, l)
 }
 
-// replace is put for a caller that has what find returned, with no write of that lock since.
+// replace is put without the search. item is the result of find, and the lock must not have been written since.
 func (t *lockTree) replace(item lockItem, l *lockRecord) {
 	id := hashOfID(l.id)
 	t.sum += l.hashAfter(id)
@@ -269,23 +270,23 @@ func (t *lockTree) replace(item lockItem, l *lockRecord) {
 		t.recent = make([]lockItem, recentLocks)
 	}
 	if t.recent != nil {
-		pair := t.pair(item.id)
+		pair := t.cacheSlots(item.id)
 		if pair[1].id == item.id {
 			pair[1] = item
 		} else {
-			remember(pair, item)
+			cacheItem(pair, item)
 		}
 	}
 }
 
-// count adds a lock to the derived sums: n is 1, or -1 to take it out again.
+// count updates the derived totals. n is 1 to add the lock, and -1 to subtract it.
 func (t *lockTree) count(l *lockRecord, n int64) {
 	bytes := l.bytes()
 	t.bytes += n * bytes
 	t.usage.add(l.owner, n, bytes)
 }
 
-// load puts a lock into a tree that is being loaded, behind all that are there.
+// load adds a lock from a snapshot. Locks must be loaded in the order of their names.
 func (t *lockTree) load(l *lockRecord) {
 	t.sum += l.hash()
 	t.count(l, 1)
@@ -304,9 +305,9 @@ func (t *lockTree) drop(id string) {
 	t.sum -= l.hash()
 	t.count(&l, -1)
 	if t.recent != nil {
-		for i, slot := range t.pair(id) {
+		for i, slot := range t.cacheSlots(id) {
 			if slot.id == id {
-				t.pair(id)[i] = lockItem{}
+				t.cacheSlots(id)[i] = lockItem{}
 			}
 		}
 	}
@@ -316,7 +317,7 @@ func (t *lockTree) find(id string) (lockItem, bool) {
 	if t.recent == nil {
 		return t.tree.Get(lockItem{id: id})
 	}
-	pair := t.pair(id)
+	pair := t.cacheSlots(id)
 	for i := range pair {
 		if slot := &pair[i]; slot.cell != nil && slot.id == id {
 			return *slot, true
@@ -324,28 +325,28 @@ func (t *lockTree) find(id string) (lockItem, bool) {
 	}
 	item, ok := t.tree.Get(lockItem{id: id})
 	if ok {
-		remember(pair, item)
+		cacheItem(pair, item)
 	}
 	return item, ok
 }
 
-// pair is the two slots of the cache in which an id may lie.
-func (t *lockTree) pair(id string) []lockItem {
+// cacheSlots returns the two slots of the cache that can hold a name, the newer first.
+func (t *lockTree) cacheSlots(id string) []lockItem {
 	first := codec.HashEnd(codec.HashString(codec.HashSeed, id)) % (recentLocks / 2) * 2
 	return t.recent[first : first+2 : first+2]
 }
 
-// remember puts an item where it lies already, or in the place of the older.
-func remember(pair []lockItem, item lockItem) {
+// cacheItem stores an item in the first slot, and evicts the older one if the item is new.
+func cacheItem(pair []lockItem, item lockItem) {
 	if pair[0].id != item.id {
 		pair[1] = pair[0]
 	}
 	pair[0] = item
 }
 
-// clone returns the locks as they are now, to be read only.
+// clone returns a read-only copy.
 func (t *lockTree) clone() lockTree {
-	t.gen++ // from now on every cell there is is shared
+	t.gen++ // all existing cells are now shared
 	return lockTree{tree: t.tree.Clone(), sum: t.sum}
 }
 
@@ -358,53 +359,55 @@ func (t *lockTree) from(id string, fn func(l *lockRecord) bool) {
 	})
 }
 
-// openLock is a lock that a command or an end is working on: a copy of its
-// record, written back by close. A lock that is not in the table (not known)
-// gets there only by a grant.
+// openLock is a working copy of a lock's record, which close writes back. A lock that does not exist yet is added only
+// if it is granted.
 type openLock struct {
 	lockRecord
-	item     lockItem // where the tree has it, so that close need not search again
-	known    bool
-	dirty    bool
-	revision int64      // of the table when the lock was opened
-	queued   bool       // it had waiters when it was opened
-	further  lockRecord // a copy of the further grant at hand
+	item       lockItem // the result of the search, so that close need not repeat it
+	exists     bool
+	dirty      bool
+	revision   int64      // of the table when the lock was opened
+	hadWaiters bool       // it had waiters when it was opened
+	otherShare lockRecord // a copy of the share that is being changed
 }
 
+// open returns a working copy of a lock. Only one lock can be open at a time.
 func (t *table) open(id string) *openLock {
-	l := &t.work
-	l.item, l.known = t.locks.find(id)
+	l := &t.current
+	l.item, l.exists = t.locks.find(id)
 	l.dirty, l.revision = false, t.Revision()
-	if l.known {
+	if l.exists {
 		l.id, l.lockState = l.item.id, l.item.cell.lockState
 	} else {
 		l.lockRecord = lockRecord{id: id}
 	}
-	l.queued = l.waiters > 0
+	l.hadWaiters = l.waiters > 0
 	return l
 }
 
+// close writes a lock back. For watchers, it notes whether its holders have changed, and whether it has got its first
+// waiter.
 func (t *table) close(l *openLock) {
 	if t.Revision() != l.revision {
 		t.changed = append(t.changed, l.id)
 	}
-	if l.waiters > 0 && !l.queued && l.held() {
+	if l.waiters > 0 && !l.hadWaiters && l.held() {
 		t.shares.tree.all(&l.lockRecord, func(g lockRecord) bool {
 			t.wanted = append(t.wanted, g.version)
 			return true
 		})
 	}
 	if l.dirty {
-		t.standGrant(&l.lockRecord, 0)
+		t.scheduleGrant(&l.lockRecord, 0)
 		t.locks.replace(l.item, &l.lockRecord)
 	}
-	t.dropStaleKeys()
+	t.dropStaleTimers()
 }
 
-// refusal is why a Release or Renew has not found its grant.
-func (l *openLock) refusal(c *command.Command) pb.ErrorCode {
+// whyNotHeld returns the error for a Release or a Renew that matches no grant.
+func (l *openLock) whyNotHeld(c *command.Command) pb.ErrorCode {
 	switch {
-	case !l.known:
+	case !l.exists:
 		return pb.ErrorCode_LOCK_NOT_FOUND
 	case !l.held():
 		return pb.ErrorCode_LOCK_NOT_HELD
@@ -414,21 +417,19 @@ func (l *openLock) refusal(c *command.Command) pb.ErrorCode {
 	return pb.ErrorCode_VERSION_MISMATCH
 }
 
-// holdTime is how long a lock is usually held, for advice: a quarter of an
-// octave is one step, so that a byte beside each lock reaches from a microsecond
-// to any number of years, and memory for it is bounded by the locks themselves.
-// It is neither hashed nor in snapshots: members may differ in it. 0 is unknown.
+// holdTime is a duration in one byte, on a logarithmic scale with four steps for each doubling. It starts at a
+// microsecond, and 0 means unknown. It is derived, and only used to advise callers when to retry.
 type holdTime uint8
 
-// holdTimeOf is the step of a length in microseconds.
+// holdTimeOf converts microseconds to a holdTime.
 func holdTimeOf(us int64) holdTime {
 	n := uint64(max(us, 2))
 	octave := bits.Len64(n) - 1
-	quarter := n << (63 - octave) >> 61 & 3 // the two bits behind the first
+	quarter := n << (63 - octave) >> 61 & 3 // the two bits after the highest set bit
 	return holdTime(octave<<2 | int(quarter))
 }
 
-// span is the length that begins the step.
+// span returns the shortest duration of this step.
 func (h holdTime) span() command.Span {
 	if h == 0 {
 		return 0
@@ -440,8 +441,8 @@ func (h holdTime) span() command.Span {
 	return command.Span(min(us, uint64(command.Never)/1000) * 1000)
 }
 
-// after is what is usual after one more: an average over the last few, of
-// steps and not of lengths, so that one long hold does not outweigh them.
+// after adds a sample to a moving average. It averages steps instead of durations, so that one long hold does not
+// dominate.
 func (h holdTime) after(us int64) holdTime {
 	now := holdTimeOf(us)
 	if h == 0 {
@@ -450,8 +451,8 @@ func (h holdTime) after(us int64) holdTime {
 	return holdTime((3*int(h) + int(now) + 2) / 4)
 }
 
-// UsualHold is how long a lock was held lately; 0 when that is not known.
+// UsualHold returns how long recent grants of a lock have lasted, or 0 if that is not known.
 func (t *table) UsualHold(lock string) command.Span {
 	l, _ := t.locks.get(lock)
-	return l.usual.span()
+	return l.usualHold.span()
 }

@@ -553,10 +553,10 @@ func stateDiff(m *twin, table *table, e *command.Entry, all bool) string {
 		twin, got int64
 	}{
 		{"now", int64(m.time), int64(table.Now())},
-		{"freeings", int64(m.freed), int64(table.freeings)},
+		{"freeings", int64(m.freed), int64(table.freeCount)},
 		{"bytes", int64(m.bytes()), int64(table.bytes())},
 		{"locks", int64(len(m.locks)), int64(table.locks.len())},
-		{"remembered requests", int64(len(m.requests)), int64(table.memory.len())},
+		{"remembered requests", int64(len(m.requests)), int64(table.finished.len())},
 		{"held locks", int64(m.heldCount()), int64(table.HeldCount())},
 		{"waiters", int64(len(m.waits)), int64(table.WaiterCount())},
 		{"contested locks", int64(m.contestedCount()), int64(table.ContestedCount())},

@@ -9,45 +9,46 @@ import (
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
-const (
-	pageLocks = 1_000   // locks that one page holds at most
-	pageBytes = 3 << 20 // bytes of a page, below the 4 MiB of a message
+// This file answers reads of the lock table (statemachine.go). Reads of one lock use the table itself. Listings and
+// surveys use a tableView, so that they can run on another goroutine while the table goes on. Package
+// internal/consensus/replica makes reads linearizable before it calls these methods.
 
-	// listedWaiters is how much of a queue is listed. With the longest names, that fills a page.
+const (
+	pageLocks = 1_000   // the most locks in one page of a listing
+	pageBytes = 3 << 20 // the most bytes in one page, which is below gRPC's limit of 4 MiB
+
+	// listedWaiters is the most waiters that are listed for one lock. With the longest names, they fill a page.
 	listedWaiters = 10_000
 )
 
-// tableView is the state of a table at one entry: all that is replicated and
-// nothing else. A clone of a table may be read by another goroutine than the
-// one that goes on to change the table.
+// tableView is a read-only copy of a table at one entry, without the derived state. Any goroutine may read it.
 type tableView struct {
-	at       command.Time
-	token    int64
-	seq      uint64
-	freeings uint64
-	hash     uint64
-	locks    lockTree
-	shares   shareTree
-	queue    waiterTree
-	memory   requestTree
+	now       command.Time
+	lastToken int64
+	lastSeq   uint64
+	freeCount uint64
+	hash      uint64
+	locks     lockTree
+	shares    shareTree
+	queue     waiterTree
+	finished  requestTree
 }
 
-// clone returns the state as it is now. It costs microseconds, whatever the
-// size; the pages that either side changes afterwards are copied as needed.
+// clone takes microseconds at any size, because the btrees copy their nodes only when those are changed.
 func (t *table) clone() *tableView {
 	return &tableView{
-		at: t.at, token: t.token, seq: t.seq, freeings: t.freeings, hash: t.Hash(),
-		locks: t.locks.clone(), shares: t.shares.tree.clone(), queue: t.queue.tree.clone(), memory: t.memory.tree.clone(),
+		now: t.now, lastToken: t.lastToken, lastSeq: t.lastSeq, freeCount: t.freeCount, hash: t.Hash(),
+		locks: t.locks.clone(), shares: t.shares.tree.clone(), queue: t.queue.tree.clone(), finished: t.finished.tree.clone(),
 	}
 }
 
 // View implements fsm.Machine.
 func (t *table) View() fsm.View { return t.clone() }
 
-// Refuses reports whether an Acquire would be refused with LOCK_HELD at a time,
-// and nothing else came of it: then it needs no entry.
+// Refuses reports whether an Acquire would fail with LOCK_HELD at a given time, and would change nothing. The leader
+// then answers it like a read, without a log entry.
 func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool) {
-	if c.Kind != command.Acquire || c.Wait || repeated(c) {
+	if c.Kind != command.Acquire || c.Wait || isRetry(c) {
 		return command.Lock{}, false
 	}
 	l, _ := t.locks.get(c.Lock)
@@ -58,7 +59,7 @@ func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool
 		return command.Lock{}, false
 	}
 	if c.Request != "" {
-		if _, remembered := t.memory.find(c.Lock, c.Caller()); remembered {
+		if _, remembered := t.finished.find(c.Lock, c.Caller()); remembered {
 			return command.Lock{}, false
 		}
 	}
@@ -67,11 +68,11 @@ func (t *table) Refuses(c *command.Command, at command.Time) (command.Lock, bool
 
 // AwaitsClaim implements fsm.Machine.
 func (t *table) AwaitsClaim(c *command.Command) bool {
-	if c.Kind != command.Acquire || !repeated(c) {
+	if c.Kind != command.Acquire || !isRetry(c) {
 		return false
 	}
 	if _, waits := t.queue.find(c.Lock, c.Caller()); waits {
-		return c.Wait // a try claims no place
+		return c.Wait // a call that does not wait never reattaches
 	}
 	g, _ := t.locks.get(c.Lock)
 	if !g.heldBy(c.Caller()) {
@@ -80,8 +81,7 @@ func (t *table) AwaitsClaim(c *command.Command) bool {
 	return g.flags&(lockUnclaimed|lockOneCall) != 0
 }
 
-// Info is what a linearizable read of one lock answers; of a lock that the table
-// does not know, the id alone.
+// Info returns the state of one lock. For an unknown lock, it returns only the name, and false.
 func (t *table) Info(id string) (command.Lock, bool) {
 	l, ok := t.locks.get(id)
 	l.id = id
@@ -90,13 +90,13 @@ func (t *table) Info(id string) (command.Lock, bool) {
 		v.Holders = int32(1 + len(t.shares.tallies[id].limits))
 		return v, ok
 	}
-	return t.shares.tree.read(&l, t.at), ok
+	return t.shares.tree.read(&l, t.now), ok
 }
 
-// overdue reports whether an end may have come that no entry has brought about yet.
+// overdue reports whether a grant or a waiter may be due that no entry has expired yet.
 func (t *table) overdue() bool {
 	end, ok := t.NoEndBefore()
-	return ok && end <= t.at
+	return ok && end <= t.now
 }
 
 // InfoCost implements fsm.Machine.
@@ -116,7 +116,7 @@ func (t *table) Peek(id string) command.Lock {
 // Grant implements fsm.Machine.
 func (t *table) Grant(id string, token int64) (command.Lock, bool) {
 	v, known := t.Info(id)
-	if g, ok := t.shares.tree.get(id, token); ok && g.end > t.at {
+	if g, ok := t.shares.tree.get(id, token); ok && g.end > t.now {
 		own := g.view()
 		v.Owner, v.Request, v.Version = own.Owner, own.Request, own.Version
 		v.End, v.Acquired, v.Metadata = own.End, own.Acquired, own.Metadata
@@ -124,8 +124,8 @@ func (t *table) Grant(id string, token int64) (command.Lock, bool) {
 	return v, known
 }
 
-// read shows a lock with its first grant. A grant whose end has come is read as ended,
-// though the entry that ends it is still to be applied.
+// read returns the state of a lock, with its first grant. It skips grants that are due, even if no entry has expired
+// them yet.
 func (t shareTree) read(l *lockRecord, at command.Time) command.Lock {
 	if !l.shared() && l.held() && l.end > at {
 		v := l.view()
@@ -174,7 +174,7 @@ func (v *tableView) DescribePart(lock command.Lock, shown func(client string) bo
 	l, _ := v.locks.get(lock.ID)
 	room := pageBytes - listedSize(&listed)
 	v.shares.all(&l, func(g lockRecord) bool {
-		if g.end <= v.at || shown != nil && !shown(g.owner) {
+		if g.end <= v.now || shown != nil && !shown(g.owner) {
 			return true
 		}
 		h := holderOf(&g)
@@ -194,7 +194,7 @@ func (v *tableView) Waiters(id string) []fsm.Waiter { return v.queue.views(id) }
 func (v *tableView) Holders(id string) (holders []fsm.Holder) {
 	l, _ := v.locks.get(id)
 	v.shares.all(&l, func(g lockRecord) bool {
-		if g.held() && g.end > v.at {
+		if g.held() && g.end > v.now {
 			holders = append(holders, holderOf(&g))
 		}
 		return true
@@ -203,13 +203,13 @@ func (v *tableView) Holders(id string) (holders []fsm.Holder) {
 }
 
 func holderOf(g *lockRecord) fsm.Holder {
-	return fsm.Holder{Client: g.owner, Version: g.version, End: g.end, Acquired: g.since, Metadata: g.terms.pairs(), Share: g.terms.wants()}
+	return fsm.Holder{Client: g.owner, Version: g.version, End: g.end, Acquired: g.since, Metadata: g.options.pairs(), Share: g.options.requestedShare()}
 }
 
 // OldestWaiter implements fsm.View.
 func (v *tableView) OldestWaiter(except string) (joined int64, ok bool) {
 	v.queue.Ascend(func(w waiter) bool {
-		if (!ok || w.joined < joined) && !hasKey(w.terms.pairs(), except) {
+		if (!ok || w.joined < joined) && !hasKey(w.options.pairs(), except) {
 			joined, ok = w.joined, true
 		}
 		return true
@@ -232,7 +232,7 @@ func (t waiterTree) firstViews(lock string, limit int, shown func(client string)
 		vs = append(vs, fsm.Waiter{
 			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
 			Version: w.version, Joined: w.joined, Timeout: w.timeout,
-			Priority: w.priority, Position: position, Share: w.terms.wants(),
+			Priority: w.priority, Position: position, Share: w.options.requestedShare(),
 			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
 		})
 		return len(vs) < limit
@@ -274,18 +274,17 @@ func matchesOwner(f *fsm.Filter, owner string) bool {
 	return match(f.Owner, owner)
 }
 
-// Revision grows with each grant, which takes a token, and with each end of a grant that is
-// followed by none, which takes a place in the order of freeing.
-func (t *table) Revision() int64 { return t.token + int64(t.freeings) }
+// Revision increases whenever the holders of any lock change: a grant takes a token, and a grant that ends without a
+// successor increments freeCount.
+func (t *table) Revision() int64 { return t.lastToken + int64(t.freeCount) }
 
-// Revision is the table's when the view was made.
-func (v *tableView) Revision() int64 { return v.token + int64(v.freeings) }
+// Revision returns the table's revision at the time of the view.
+func (v *tableView) Revision() int64 { return v.lastToken + int64(v.freeCount) }
 
-// List scans the view. A page holds at least one lock if there is one behind
-// its start, however large.
+// List returns one page of a listing. The page has at least one lock if any matches, however large that is.
 func (v *tableView) List(q *fsm.Query) fsm.Page {
 	s := scan{v: v, q: q, filter: q.Filter, limit: pageLocks, room: pageBytes, skip: q.Offset, counted: q.Uncounted}
-	s.filter.ID, s.filter.Owner = squeeze(q.Filter.ID), squeeze(q.Filter.Owner)
+	s.filter.ID, s.filter.Owner = collapseStars(q.Filter.ID), collapseStars(q.Filter.Owner)
 	if q.Limit > 0 {
 		s.limit = min(q.Limit, s.limit)
 	}
@@ -297,8 +296,7 @@ func (v *tableView) List(q *fsm.Query) fsm.Page {
 		return s.page
 	}
 	if matchesAll(&s.filter) {
-		// Nothing to count: a listing of a million locks page by page must
-		// not walk the million for each page.
+		// The total is known, so each page need not scan the whole table to count it.
 		s.counted = true
 		s.page.Total = v.locks.len()
 		v.locks.from(q.StartAfter, s.visit)
@@ -333,11 +331,11 @@ func (v *tableView) contestedFrom(id string, fn func(l *lockRecord) bool) {
 	}
 }
 
-// scan is a listing at work.
+// scan is the state of one call of List.
 type scan struct {
 	v       *tableView
 	q       *fsm.Query
-	filter  fsm.Filter // with its patterns squeezed
+	filter  fsm.Filter // after collapseStars
 	limit   int
 	room    int // bytes left on the page
 	skip    int // matches left to skip
@@ -345,12 +343,12 @@ type scan struct {
 	page    fsm.Page
 }
 
-// visit takes one lock, in the order of ids, and reports whether to go on.
+// visit adds a lock to the page if it matches, and reports whether the scan should continue.
 func (s *scan) visit(l *lockRecord) bool {
 	if s.givenUp() {
 		return false
 	}
-	view := s.v.shares.read(l, s.v.at)
+	view := s.v.shares.read(l, s.v.now)
 	if !matches(&s.filter, &view) && !(view.Holders > 1 && s.matchesAShare(l)) {
 		return true
 	}
@@ -369,7 +367,7 @@ func (s *scan) visit(l *lockRecord) bool {
 
 func (s *scan) givenUp() bool { return s.q.GivenUp != nil && s.q.GivenUp() }
 
-// visitEach visits those of some locks that the table knows.
+// visitEach visits the locks with the given names, and skips unknown ones.
 func (s *scan) visitEach(ids []string) {
 	for _, id := range ids {
 		if l, known := s.v.locks.get(id); known && !s.visit(&l) {
@@ -378,20 +376,20 @@ func (s *scan) visitEach(ids []string) {
 	}
 }
 
-// matchesAShare reports whether a lock meets the filter with one of its further grants.
+// matchesAShare reports whether one of a lock's grants in the shareSet matches the filter.
 func (s *scan) matchesAShare(l *lockRecord) (found bool) {
 	if s.filter.ID != "" && !match(s.filter.ID, l.id) {
 		return false
 	}
 	s.v.shares.of(l.id, func(g lockRecord) bool {
 		view := l.viewOf(&g)
-		found = g.end > s.v.at && matches(&s.filter, &view)
+		found = g.end > s.v.now && matches(&s.filter, &view)
 		return !found && !s.givenUp()
 	})
 	return found
 }
 
-// take puts a lock on the page, or ends the page before it.
+// take adds a lock to the page, or ends the page if that is full.
 func (s *scan) take(view command.Lock) {
 	if len(s.page.Locks) == s.limit {
 		s.page.More = true
@@ -409,7 +407,7 @@ func (s *scan) take(view command.Lock) {
 	s.page.Locks = append(s.page.Locks, l)
 }
 
-// What the times, numbers, tags and lengths of an item take in an answer, at most.
+// Upper bounds for the encoded size of an item in an answer, without its strings.
 const (
 	perLock   = 128
 	perHolder = 80
@@ -438,7 +436,7 @@ func pairsSize(m command.Metadata) (n int) {
 	return n
 }
 
-// literalPrefix is what every id that matches the pattern begins with.
+// literalPrefix returns the part of a pattern before its first wildcard.
 func literalPrefix(pattern string) string {
 	if i := strings.IndexAny(pattern, "*?"); i >= 0 {
 		return pattern[:i]
@@ -446,9 +444,8 @@ func literalPrefix(pattern string) string {
 	return pattern
 }
 
-// squeeze makes one * of several in a row, so that match never steps through
-// more of a pattern than there are characters to match.
-func squeeze(pattern string) string {
+// collapseStars replaces each run of * by a single one, which bounds the work of match.
+func collapseStars(pattern string) string {
 	if !strings.Contains(pattern, "**") {
 		return pattern
 	}
@@ -461,17 +458,14 @@ func squeeze(pattern string) string {
 	return b.String()
 }
 
-// match reports whether the whole of s matches the pattern: * is any run of
-// characters, ? is one character, all else is itself; nothing escapes.
+// match reports whether all of s matches a pattern. * matches any characters, ? matches one, and there is no escaping.
 //
-// It goes back to the last * only, which is enough: what an earlier * would
-// have to give up, the later one can take as well. So it compares at most
-// len(s) characters for each start, whatever the pattern, and s is an id of at
-// most 256 bytes.
+// It backtracks only to the last *, because that can absorb whatever an earlier one would have to give up. So it takes
+// at most len(s)² steps, and s has at most 256 bytes.
 func match(pattern, s string) bool {
 	var (
 		p, i       int
-		star, from = -1, 0 // behind the last *, and where its run ends for now
+		star, from = -1, 0 // the index after the last *, and the end of the text that it matches so far
 	)
 	for i < len(s) {
 		switch {
@@ -494,9 +488,31 @@ func match(pattern, s string) bool {
 	return strings.Trim(pattern[p:], "*") == ""
 }
 
-// runeLen is the length of the first character; a byte that is no UTF-8 is a
-// character of its own.
+// runeLen returns the length of the first character. An invalid byte counts as one character.
 func runeLen(s string) int {
 	_, n := utf8.DecodeRuneInString(s)
 	return n
+}
+
+// Survey implements fsm.View.
+func (v *tableView) Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) (s fsm.Survey) {
+	note := func(g *lockRecord) bool {
+		switch left := command.Span(g.end - now); {
+		case !g.held() || left <= 0:
+		case g.id == fsm.PauseLock:
+			s.Pause = left
+		case !g.shared() && isRecord(g.id, g.owner, g.options.pairs()):
+			s.Records = append(s.Records, fsm.Record{Lock: g.id, Owner: g.owner, Token: g.version, Left: left, Metadata: g.options.pairs()})
+		default:
+			s.NoteGrant(g.id, g.owner, left)
+		}
+		return true
+	}
+	v.locks.from("", note)
+	v.shares.Ascend(func(g lockRecord) bool { return note(&g) })
+	v.queue.Ascend(func(w waiter) bool {
+		s.NoteWaiter(w.lock, w.ttl)
+		return true
+	})
+	return s
 }

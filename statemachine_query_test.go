@@ -36,7 +36,7 @@ func TestMatch(t *testing.T) {
 		if got := match(c.pattern, c.s); got != c.want {
 			t.Errorf("match(%q, %q) = %v", c.pattern, c.s, got)
 		}
-		if got := match(squeeze(c.pattern), c.s); got != c.want {
+		if got := match(collapseStars(c.pattern), c.s); got != c.want {
 			t.Errorf("match(squeeze(%q), %q) = %v", c.pattern, c.s, got)
 		}
 	}
@@ -57,7 +57,7 @@ func TestMatchAgrees(t *testing.T) {
 		pattern, s := pick("aé*?*", 8), pick("aéb", 9)
 		re := regexp.QuoteMeta(pattern)
 		re = strings.NewReplacer(`\*`, `(?s:.*)`, `\?`, `(?s:.)`).Replace(re)
-		if want := regexp.MustCompile("^(?:" + re + ")$").MatchString(s); match(squeeze(pattern), s) != want {
+		if want := regexp.MustCompile("^(?:" + re + ")$").MatchString(s); match(collapseStars(pattern), s) != want {
 			t.Fatalf("match(%q, %q) = %v", pattern, s, !want)
 		}
 	}
@@ -71,7 +71,7 @@ func TestMatchDoesNotBlowUp(t *testing.T) {
 	for range 100 {
 		for _, pattern := range []string{
 			strings.Repeat("a*", 128) + "b", strings.Repeat("*a", 200) + "b", strings.Repeat("*?", 250) + "b",
-			squeeze(strings.Repeat("*", 1<<16)) + "b", "*" + strings.Repeat("a", 128) + "b",
+			collapseStars(strings.Repeat("*", 1<<16)) + "b", "*" + strings.Repeat("a", 128) + "b",
 		} {
 			if match(pattern, s) {
 				t.Fatalf("%q matches", pattern)
@@ -363,8 +363,8 @@ func TestLockTreeAgreesWithAMap(t *testing.T) {
 func FuzzMatch(f *testing.F) {
 	f.Add("a*b?", "axxby")
 	f.Fuzz(func(t *testing.T, pattern, s string) {
-		if match(pattern, s) != match(squeeze(pattern), s) {
-			t.Errorf("%q and %q differ on %q", pattern, squeeze(pattern), s)
+		if match(pattern, s) != match(collapseStars(pattern), s) {
+			t.Errorf("%q and %q differ on %q", pattern, collapseStars(pattern), s)
 		}
 		if !match("*"+pattern+"*", "x"+s) && match(pattern, s) {
 			t.Errorf("%q matches %q, but not with stars around it", pattern, s)

@@ -2,13 +2,16 @@ package raftlock
 
 import "github.com/raftlock/raftlock/internal/model/command"
 
-// usage counts grants or waits for each identity. The identity of a client is what stands
-// before the first "::" in its name. Clients without one are not counted. It is derived.
+// This file enforces the quotas of an access policy in the lock table (statemachine.go). The leader writes the caller's
+// quota into each command, so the table needs no configuration.
+
+// usage is derived, and counts the grants or waiters of each identity. A client's identity is the part of its ID before
+// the first "::". Clients without one are not counted.
 type usage map[string]used
 
 type used struct{ count, bytes int64 }
 
-// add counts a grant or wait of a client: n is 1, or -1 to take it out again.
+// add updates the totals of a client's identity. n is 1 to add a grant or a waiter, and -1 to subtract it.
 func (u usage) add(client string, n, bytes int64) {
 	identity, ok := command.IdentityOf(client)
 	if !ok {
@@ -29,11 +32,10 @@ func (t *table) QuotaReached(c *command.Command) int64 {
 	return t.quotaReached(&openLock{}, c, l.held() && (c.Wait || c.Kind == command.Enqueue))
 }
 
-// quotaReached returns the limit of the command's quota that forbids one more grant, or one
-// more wait. It returns 0 if none does.
+// quotaReached returns the limit in the command's quota that forbids another grant or waiter, or 0.
 func (t *table) quotaReached(l *openLock, c *command.Command, wait bool) int64 {
 	q := c.Quota
-	if q == (command.Quota{}) || !t.follows(command.Quotas) {
+	if q == (command.Quota{}) || !t.hasRule(command.Quotas) {
 		return 0
 	}
 	identity, ok := command.IdentityOf(c.Client)
@@ -43,7 +45,7 @@ func (t *table) quotaReached(l *openLock, c *command.Command, wait bool) int64 {
 	grants, waits := t.locks.usage[identity], t.queue.usage[identity]
 	shares := t.shares.usage[identity]
 	grants.count, grants.bytes = grants.count+shares.count, grants.bytes+shares.bytes
-	if l.dirty { // the lock at hand has changed since it was counted
+	if l.dirty { // l has changes that are not written back yet
 		counted, _ := t.locks.get(l.id)
 		change := usage{}
 		change.add(counted.owner, -1, counted.bytes())

@@ -15,11 +15,12 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// The table's part of a snapshot. Package snapshot describes the file around it.
+// This file writes the lock table (statemachine.go) to a snapshot, and loads it again. It also builds the table with
+// which a cluster continues after a lost quorum. Package internal/model/snapshot has the format of the file.
 
 // WriteSnapshot implements fsm.View.
 func (v *tableView) WriteSnapshot(w io.Writer, h snapshot.Header) error {
-	h.At, h.Token, h.Seq, h.Freeings = v.at, v.token, v.seq, v.freeings
+	h.At, h.Token, h.Seq, h.Freeings = v.now, v.lastToken, v.lastSeq, v.freeCount
 	p := snapshot.NewWriter(w, &h)
 	v.locks.from("", func(l *lockRecord) bool {
 		ok := p.Add(snapshot.RecordLock, l.appendTo)
@@ -29,7 +30,7 @@ func (v *tableView) WriteSnapshot(w io.Writer, h snapshot.Header) error {
 		return ok
 	})
 	v.queue.Ascend(func(w waiter) bool { return p.Add(snapshot.RecordWaiter, w.appendTo) })
-	v.memory.Ascend(func(r request) bool { return p.Add(snapshot.RecordRequest, r.appendTo) })
+	v.finished.Ascend(func(r finishedRequest) bool { return p.Add(snapshot.RecordRequest, r.appendTo) })
 	return p.Close(v.hash)
 }
 
@@ -40,7 +41,7 @@ func (t *table) Restore(from io.Reader) (*snapshot.Header, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load snapshot: %w", err)
 	}
-	t.at, t.token, t.seq, t.freeings = h.At, h.Token, h.Seq, h.Freeings
+	t.now, t.lastToken, t.lastSeq, t.freeCount = h.At, h.Token, h.Seq, h.Freeings
 	t.finishLoad()
 	if got := t.Hash(); got != hash {
 		return nil, fmt.Errorf("load snapshot: %w: its table has the hash %016x, and should have %016x", codec.ErrMalformed, got, hash)
@@ -57,7 +58,7 @@ func (l *lockRecord) appendTo(dst []byte) []byte {
 	dst = codec.PutUint(dst, 6, uint64(l.since))
 	dst = codec.PutUint(dst, 7, uint64(l.modified))
 	dst = codec.PutUint(dst, 8, uint64(l.flags))
-	return l.terms.appendTo(dst, 9)
+	return l.options.appendTo(dst, 9)
 }
 
 func (w *waiter) appendTo(dst []byte) []byte {
@@ -69,32 +70,32 @@ func (w *waiter) appendTo(dst []byte) []byte {
 	dst = codec.PutUint(dst, 6, uint64(w.version))
 	dst = codec.PutUint(dst, 7, uint64(w.ttl))
 	dst = codec.PutUint(dst, 8, uint64(w.timeout))
-	if w.flags&waiterDetached != 0 { // else it is what is left of an earlier detachment
+	if w.flags&waiterDetached != 0 { // otherwise it is left over from an earlier disconnect
 		dst = codec.PutUint(dst, 9, uint64(w.detachEnd))
 	}
 	dst = codec.PutUint(dst, 10, uint64(w.joined))
 	dst = codec.PutUint(dst, 11, protowire.EncodeZigZag(int64(w.priority)))
 	dst = codec.PutUint(dst, 12, uint64(w.flags))
-	return w.terms.appendTo(dst, 13)
+	return w.options.appendTo(dst, 13)
 }
 
-func (r *request) appendTo(dst []byte) []byte {
+func (r *finishedRequest) appendTo(dst []byte) []byte {
 	dst = codec.PutUint(dst, 1, uint64(r.end))
 	dst = codec.PutText(dst, 2, r.lock)
 	dst = codec.PutText(dst, 3, r.id.Client)
 	dst = codec.PutText(dst, 4, r.id.Request)
-	dst = codec.PutUint(dst, 5, uint64(int64(r.told.code)))
-	return codec.PutUint(dst, 6, uint64(r.told.limit))
+	dst = codec.PutUint(dst, 5, uint64(int64(r.answer.code)))
+	return codec.PutUint(dst, 6, uint64(r.answer.limit))
 }
 
-// appendTo writes the metadata as the field num, then weight, limit and asker.
-func (t *terms) appendTo(dst []byte, num protowire.Number) []byte {
-	dst = t.wants().AppendTo(t.pairs().AppendTo(dst, num), num+1)
-	return codec.PutUint(dst, num+3, t.onlyAsker())
+// appendTo writes the metadata as the field num, and the weight, the limit and the sender as the next three.
+func (t *acquireOptions) appendTo(dst []byte, num protowire.Number) []byte {
+	dst = t.requestedShare().AppendTo(t.pairs().AppendTo(dst, num), num+1)
+	return codec.PutUint(dst, num+3, t.onlySender())
 }
 
 // readField reads what appendTo wrote, starting at the field num.
-func (t *terms) readField(f *codec.Reader, num protowire.Number) {
+func (t *acquireOptions) readField(f *codec.Reader, num protowire.Number) {
 	switch protowire.Number(f.Num) - num {
 	case 0:
 		t.metadata.ReadPair(f)
@@ -103,19 +104,18 @@ func (t *terms) readField(f *codec.Reader, num protowire.Number) {
 	case 2:
 		t.share.Limit = f.Int32()
 	case 3:
-		t.asker = f.Uint()
+		t.sender = f.Uint()
 	default:
 		f.Unknown()
 	}
 }
 
-// possible reports whether a grant or waiter with this request id can have these terms.
-func (t *terms) possible(request string) bool {
-	return !t.wants().IsSet() || t.share.Valid() && request != ""
+// areValidFor reports whether a grant or a waiter with this request ID can have these options.
+func (t *acquireOptions) areValidFor(request string) bool {
+	return !t.requestedShare().IsSet() || t.share.Valid() && request != ""
 }
 
-// tableLoader makes a table from the records of a snapshot as they come: each
-// once, in the order of its tree.
+// tableLoader builds a table from the records of a snapshot. It checks that they are sorted, and have no duplicates.
 type tableLoader struct {
 	table *table
 	names codec.RecentNames
@@ -123,10 +123,10 @@ type tableLoader struct {
 	lastLock    string
 	lastToken   int64 // of that lock
 	lastWaiter  waiter
-	lastRequest request
+	lastRequest finishedRequest
 }
 
-// take takes the next item.
+// take decodes the next record, and adds it to the table.
 func (l *tableLoader) take(num snapshot.Record, b []byte) error {
 	switch num {
 	case snapshot.RecordLock:
@@ -141,7 +141,7 @@ func (l *tableLoader) take(num snapshot.Record, b []byte) error {
 
 func (l *tableLoader) lock(b []byte) error {
 	var r lockRecord
-	var brought terms
+	var options acquireOptions
 	f := codec.NewReader(b, "lock in a snapshot", 9)
 	for f.Next() {
 		switch f.Num {
@@ -162,24 +162,24 @@ func (l *tableLoader) lock(b []byte) error {
 		case 8:
 			r.flags = lockFlags(f.Flags(uint64(lockUnclaimed | lockRetried | lockOneCall | lockInDoubt)))
 		default:
-			brought.readField(&f, 9)
+			options.readField(&f, 9)
 		}
 	}
-	r.terms = keepTerms(brought.metadata, brought.share, brought.asker)
-	further := r.id == l.lastLock && r.shared()
+	r.options = newAcquireOptions(options.metadata, options.share, options.sender)
+	isOtherShare := r.id == l.lastLock && r.shared()
 	switch {
 	case f.Err != nil:
-	case r.id == "" || r.id <= l.lastLock && !further:
+	case r.id == "" || r.id <= l.lastLock && !isOtherShare:
 		f.Malformed("locks out of order")
-	case !r.held() && (r.request != "" || r.terms != nil || r.flags != 0):
+	case !r.held() && (r.request != "" || r.options != nil || r.flags != 0):
 		f.Malformed("a free lock has a holder")
-	case !r.terms.possible(r.request) || r.shared() && r.version < 1 || further && !l.mayFollow(&r):
+	case !r.options.areValidFor(r.request) || r.shared() && r.version < 1 || isOtherShare && !l.mayFollow(&r):
 		f.Malformed("invalid share")
 	}
 	if f.Err != nil {
 		return f.Err
 	}
-	if further {
+	if isOtherShare {
 		r.id = l.lastLock // one copy of the id for all grants
 		l.table.loadShare(r)
 	} else {
@@ -193,13 +193,13 @@ func (l *tableLoader) lock(b []byte) error {
 func (l *tableLoader) mayFollow(g *lockRecord) bool {
 	first, _ := l.table.locks.get(g.id)
 	_, twice := l.table.shares.index[callerKey{g.id, g.holder()}]
-	return first.shared() && l.table.fits(&first, g.terms.share) &&
+	return first.shared() && l.table.fits(&first, g.options.share) &&
 		g.version > l.lastToken && g.modified == 0 && !twice && !first.heldBy(g.holder())
 }
 
 func (l *tableLoader) waiter(b []byte) error {
 	w := waiter{}
-	var brought terms
+	var options acquireOptions
 	f := codec.NewReader(b, "waiter in a snapshot", 13)
 	for f.Next() {
 		switch f.Num {
@@ -228,17 +228,17 @@ func (l *tableLoader) waiter(b []byte) error {
 		case 12:
 			w.flags = waiterFlags(f.Flags(uint64(waiterEnqueued | waiterRetried | waiterDetached | waiterOneCall | waiterNewTerm)))
 		default:
-			brought.readField(&f, 13)
+			options.readField(&f, 13)
 		}
 	}
-	w.terms = keepTerms(brought.metadata, brought.share, brought.asker)
+	w.options = newAcquireOptions(options.metadata, options.share, options.sender)
 	lock, _ := l.table.locks.get(w.lock)
 	_, twice := l.table.queue.index[callerKey{w.lock, w.identity()}]
 	switch {
 	case f.Err != nil:
 	case l.lastWaiter.lock != "" && !waiterLess(l.lastWaiter, w):
 		f.Malformed("waiters out of order")
-	case !lock.held() || w.client == "" || w.number == 0 || twice || !w.terms.possible(w.request) || w.flags&waiterDetached == 0 && w.detachEnd != 0:
+	case !lock.held() || w.client == "" || w.number == 0 || twice || !w.options.areValidFor(w.request) || w.flags&waiterDetached == 0 && w.detachEnd != 0:
 		f.Malformed("invalid waiter")
 	}
 	if f.Err != nil {
@@ -250,7 +250,7 @@ func (l *tableLoader) waiter(b []byte) error {
 }
 
 func (l *tableLoader) request(b []byte) error {
-	var r request
+	var r finishedRequest
 	f := codec.NewReader(b, "request in a snapshot", 0)
 	for f.Next() {
 		switch f.Num {
@@ -263,9 +263,9 @@ func (l *tableLoader) request(b []byte) error {
 		case 4:
 			r.id.Request = string(f.Text())
 		case 5:
-			r.told.code = pb.ErrorCode(f.Int32())
+			r.answer.code = pb.ErrorCode(f.Int32())
 		case 6:
-			r.told.limit = int64(f.Uint())
+			r.answer.limit = int64(f.Uint())
 		default:
 			f.Unknown()
 		}
@@ -277,35 +277,35 @@ func (l *tableLoader) request(b []byte) error {
 	case r.lock == "":
 		f.Malformed("invalid request")
 	}
-	if _, twice := l.table.memory.find(r.lock, r.id); twice {
+	if _, twice := l.table.finished.find(r.lock, r.id); twice {
 		f.Malformed("duplicate request")
 	}
 	if f.Err != nil {
 		return f.Err
 	}
 	l.lastRequest = r
-	l.table.memory.add(r)
+	l.table.finished.add(r)
 	return nil
 }
 
 // loadLock puts a lock into a table that is being loaded. Locks come in the order
 // of their ids, and before their waiters.
 func (t *table) loadLock(l lockRecord) {
-	l.key, l.waiters = 0, 0
+	l.timerAt, l.waiters = 0, 0
 	if l.held() {
 		t.held++
-		l.key = l.end
-		t.ends.append(deadline{end: l.end, kind: endHeld, lock: l.id})
+		l.timerAt = l.end
+		t.timers.append(timer{end: l.end, kind: endHeld, lock: l.id})
 	} else {
-		t.freed.queue = append(t.freed.queue, freedLock{id: l.id, place: uint64(l.since), end: l.end})
+		t.freeLocks.queue = append(t.freeLocks.queue, freeLock{id: l.id, order: uint64(l.since), end: l.end})
 	}
 	t.locks.load(&l)
 }
 
-// loadShare puts a further grant into a table that is being loaded.
+// loadShare adds a grant other than the first to a table that is being loaded.
 func (t *table) loadShare(g lockRecord) {
-	g.key = g.end
-	t.ends.append(deadline{end: g.end, kind: endHeld, lock: g.id, number: uint64(g.version)})
+	g.timerAt = g.end
+	t.timers.append(timer{end: g.end, kind: endHeld, lock: g.id, number: uint64(g.version)})
 	t.shares.put(&g)
 }
 
@@ -313,26 +313,26 @@ func (t *table) loadShare(g lockRecord) {
 func (t *table) loadWaiter(w waiter) {
 	l := t.open(w.lock)
 	w.lock = l.id // one copy of the id for the lock and its queue
-	w.key, w.keyKind = w.end()
-	t.ends.append(w.deadline())
+	w.timerAt, w.timerKind = w.end()
+	t.timers.append(w.timer())
 	t.queue.put(&w)
 	t.countWaiter(l, 1)
 	t.close(l)
 }
 
-// finishLoad puts in order what was loaded anyhow.
+// finishLoad sorts the derived state, which was collected in the order of the snapshot.
 func (t *table) finishLoad() {
-	t.ends.order()
-	slices.SortFunc(t.freed.queue, func(a, b freedLock) int { return cmp.Compare(a.place, b.place) })
+	t.timers.heapify()
+	slices.SortFunc(t.freeLocks.queue, func(a, b freeLock) int { return cmp.Compare(a.order, b.order) })
 }
 
 // Recovered implements fsm.Machine.
 func (t *table) Recovered(floor int64, leases fsm.Fate, isRecord func(lock, owner string, m command.Metadata) bool) fsm.Machine {
 	next := newTable()
-	next.at, next.token, next.seq, next.freeings = t.at, max(t.token, floor), t.seq, t.freeings
+	next.now, next.lastToken, next.lastSeq, next.freeCount = t.now, max(t.lastToken, floor), t.lastSeq, t.freeCount
 	t.locks.from("", func(l *lockRecord) bool {
 		fate := leases
-		if !l.held() || !l.shared() && isRecord(l.id, l.owner, l.terms.pairs()) {
+		if !l.held() || !l.shared() && isRecord(l.id, l.owner, l.options.pairs()) {
 			fate = fsm.Intact
 		}
 		if l.id == fsm.PauseLock || fate == fsm.RunOut {
@@ -345,8 +345,8 @@ func (t *table) Recovered(floor int64, leases fsm.Fate, isRecord func(lock, owne
 		})
 		return true
 	})
-	t.memory.tree.Ascend(func(r request) bool {
-		next.memory.add(r)
+	t.finished.tree.Ascend(func(r finishedRequest) bool {
+		next.finished.add(r)
 		return true
 	})
 	next.finishLoad()

@@ -54,7 +54,7 @@ func snapshotOf(t *table) *frozen {
 			{Name: "n3", Since: 60, Node: 1 << 63, Incarnation: 1 << 63, Address: "10.0.0.3:7400"},
 			{Name: "n4", Since: 70, Address: "10.0.0.4:7400"},
 		}},
-		At: t.at, Token: t.token, Seq: t.seq, Freeings: t.freeings,
+		At: t.now, Token: t.lastToken, Seq: t.lastSeq, Freeings: t.freeCount,
 	}}
 }
 
@@ -310,8 +310,8 @@ func TestOldEntriesMakeAnOldSnapshot(t *testing.T) {
 			}
 			return fault == ""
 		})
-		table.memory.tree.Ascend(func(r request) bool {
-			if r.told != (denial{}) {
+		table.finished.tree.Ascend(func(r finishedRequest) bool {
+			if r.answer != (rejection{}) {
 				fault = fmt.Sprintf("%v remembers what was told", r)
 			}
 			return fault == ""

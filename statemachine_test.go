@@ -191,7 +191,7 @@ func (c *conversation) fill(d *datadriven.TestData) string {
 
 func summary(t *table) string {
 	return fmt.Sprintf("%d locks, %d held, %d contested, %d waiters, %d remembered\n",
-		t.locks.len(), t.HeldCount(), t.ContestedCount(), t.WaiterCount(), t.memory.len())
+		t.locks.len(), t.HeldCount(), t.ContestedCount(), t.WaiterCount(), t.finished.len())
 }
 
 func parseTime(t *testing.T, pos, s string) command.Time {
@@ -302,7 +302,7 @@ func printOutcome(e *command.Entry, out fsm.Outcome) string {
 // printState prints everything that is replicated, in the order of the trees.
 func printState(t *table) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "time=%s token=%d seq=%d freeings=%d\n", printTime(t.at), t.token, t.seq, t.freeings)
+	fmt.Fprintf(&b, "time=%s token=%d seq=%d freeings=%d\n", printTime(t.now), t.lastToken, t.lastSeq, t.freeCount)
 	b.WriteString(summary(t))
 	t.locks.from("", func(l *lockRecord) bool {
 		view := l.view()
@@ -321,10 +321,10 @@ func printState(t *table) string {
 		})
 		return true
 	})
-	t.memory.tree.Ascend(func(r request) bool {
+	t.finished.tree.Ascend(func(r finishedRequest) bool {
 		fmt.Fprintf(&b, "remembers %s of %s until %s", printIdentity(r.id.Client, r.id.Request), r.lock, printTime(r.end))
-		if r.told.code != 0 {
-			fmt.Fprintf(&b, " told %s limit=%d", r.told.code, r.told.limit)
+		if r.answer.code != 0 {
+			fmt.Fprintf(&b, " told %s limit=%d", r.answer.code, r.answer.limit)
 		}
 		b.WriteByte('\n')
 		return true
@@ -334,7 +334,7 @@ func printState(t *table) string {
 
 // printGrant ends the line of a grant.
 func printGrant(g *lockRecord) string {
-	text := printShare(g.terms.wants())
+	text := printShare(g.options.requestedShare())
 	if g.flags&lockUnclaimed != 0 {
 		text += " unclaimed"
 	}
@@ -358,10 +358,10 @@ func printWaiter(w *waiter) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d %s claim=%d prio=%d v=%d ttl=%s timeout=%s joined=%d", w.number, printIdentity(w.client, w.request),
 		w.claim, w.priority, w.version, printTime(command.Time(w.ttl)), printTime(w.timeout), w.joined)
-	for _, p := range w.terms.pairs() {
+	for _, p := range w.options.pairs() {
 		fmt.Fprintf(&b, " %s:%s", p.Key, p.Value)
 	}
-	b.WriteString(printShare(w.terms.wants()))
+	b.WriteString(printShare(w.options.requestedShare()))
 	if w.flags&waiterDetached != 0 {
 		fmt.Fprintf(&b, " detached-until=%s", printTime(w.detachEnd))
 	}
@@ -391,21 +391,21 @@ func requireSound(t *testing.T, tab *table, where string) {
 // what it is derived from. It costs a walk of everything.
 func check(t *table) error {
 	c := checker{
-		t: t, keys: map[deadline]bool{}, numbers: map[uint64]bool{}, tokens: map[int64]string{},
-		queued: map[string]int32{}, freed: map[freedLock]bool{},
+		t: t, keys: map[timer]bool{}, numbers: map[uint64]bool{}, tokens: map[int64]string{},
+		queued: map[string]int32{}, freed: map[freeLock]bool{},
 	}
-	for _, f := range t.freed.queue[t.freed.head:] {
+	for _, f := range t.freeLocks.queue[t.freeLocks.head:] {
 		c.freed[f] = true
 	}
-	for i := range t.ends.len() {
-		c.keys[*t.ends.at(i)] = true
-		if i > 0 && t.ends.at(i).before(t.ends.at((i-1)/2)) {
+	for i := range t.timers.len() {
+		c.keys[*t.timers.at(i)] = true
+		if i > 0 && t.timers.at(i).before(t.timers.at((i-1)/2)) {
 			c.failf("heap out of order at %d", i)
 		}
 	}
 	t.queue.tree.Ascend(c.waiter)
 	t.locks.from("", c.lock)
-	t.memory.tree.Ascend(c.request)
+	t.finished.tree.Ascend(c.request)
 	c.totals()
 	return c.err
 }
@@ -413,7 +413,7 @@ func check(t *table) error {
 type checker struct {
 	t                *table
 	err              error
-	keys             map[deadline]bool
+	keys             map[timer]bool
 	numbers          map[uint64]bool
 	tokens           map[int64]string
 	queued           map[string]int32
@@ -424,7 +424,7 @@ type checker struct {
 	shares, tallies  int
 	shareSum         uint64
 	free, remembered int
-	freed            map[freedLock]bool
+	freed            map[freeLock]bool
 }
 
 func (c *checker) failf(format string, args ...any) {
@@ -438,14 +438,14 @@ func (c *checker) waiter(w waiter) bool {
 	c.bytes += w.bytes()
 	c.queued[w.lock]++
 	end, kind := w.end()
-	if w.key == 0 && end != 0 || w.key > end || w.key == end && w.keyKind > kind {
-		c.failf("waiter %d ends at %d, its key is %d", w.number, end, w.key)
+	if w.timerAt == 0 && end != 0 || w.timerAt > end || w.timerAt == end && w.timerKind > kind {
+		c.failf("waiter %d ends at %d, its key is %d", w.number, end, w.timerAt)
 	}
-	if !c.keys[w.deadline()] {
-		c.failf("waiter %d has no key at %d", w.number, w.key)
+	if !c.keys[w.timer()] {
+		c.failf("waiter %d has no key at %d", w.number, w.timerAt)
 	}
-	if c.numbers[w.number] || w.number > w.claim || w.claim > c.t.seq {
-		c.failf("waiter %d, claim %d, seq %d", w.number, w.claim, c.t.seq)
+	if c.numbers[w.number] || w.number > w.claim || w.claim > c.t.lastSeq {
+		c.failf("waiter %d, claim %d, seq %d", w.number, w.claim, c.t.lastSeq)
 	}
 	c.numbers[w.number] = true
 	if got, ok := c.t.queue.find(w.lock, w.identity()); !ok || got.number != w.number {
@@ -470,8 +470,8 @@ func (c *checker) lock(l *lockRecord) bool {
 	if l.waiters > 0 {
 		c.contested++
 	}
-	if l.version > c.t.token || c.tokens[l.version] != "" {
-		c.failf("%s has token %d, so has %q; the last is %d", l.id, l.version, c.tokens[l.version], c.t.token)
+	if l.version > c.t.lastToken || c.tokens[l.version] != "" {
+		c.failf("%s has token %d, so has %q; the last is %d", l.id, l.version, c.tokens[l.version], c.t.lastToken)
 	}
 	c.tokens[l.version] = l.id
 	cached, _ := c.t.locks.find(l.id)
@@ -491,12 +491,12 @@ func (c *checker) lock(l *lockRecord) bool {
 // holders checks the further grants of a held lock, and who may wait beside them.
 func (c *checker) holders(l *lockRecord) {
 	var all tally
-	first := l.terms.wants()
+	first := l.options.requestedShare()
 	c.t.shares.tree.of(l.id, func(g lockRecord) bool {
 		c.grant(&g, uint64(g.version))
 		c.shares, c.shareSum, c.bytes = c.shares+1, c.shareSum+g.hash(), c.bytes+g.bytes()
-		all = tally{all.weight + int64(g.terms.share.Weight), append(all.limits, g.terms.share.Limit)}
-		if g.version <= l.version || g.version > c.t.token || c.t.shares.index[callerKey{g.id, g.holder()}] != g.version {
+		all = tally{all.weight + int64(g.options.share.Weight), append(all.limits, g.options.share.Limit)}
+		if g.version <= l.version || g.version > c.t.lastToken || c.t.shares.index[callerKey{g.id, g.holder()}] != g.version {
 			c.failf("%s has a further grant with token %d", l.id, g.version)
 		}
 		return true
@@ -513,17 +513,17 @@ func (c *checker) holders(l *lockRecord) {
 		c.failf("the holders of %s weigh %d, their limit is %d", l.id, weight, limit)
 	}
 	w, waits := c.t.queue.first(l.id)
-	if want := w.terms.wants(); waits && len(all.limits)+1 < maxHolders && weight+int64(want.Weight) <= int64(min(limit, want.Limit)) {
+	if want := w.options.requestedShare(); waits && len(all.limits)+1 < maxHolders && weight+int64(want.Weight) <= int64(min(limit, want.Limit)) {
 		c.failf("waiter %d of %s fits, and waits", w.number, l.id)
 	}
 }
 
 func (c *checker) grant(l *lockRecord, number uint64) {
-	if l.key == 0 && l.end != 0 || l.key > l.end {
-		c.failf("%s ends at %d, its key is %d", l.id, l.end, l.key)
+	if l.timerAt == 0 && l.end != 0 || l.timerAt > l.end {
+		c.failf("%s ends at %d, its key is %d", l.id, l.end, l.timerAt)
 	}
-	if !c.keys[deadline{end: l.key, kind: endHeld, lock: l.id, number: number}] {
-		c.failf("%s has no key at %d", l.id, l.key)
+	if !c.keys[timer{end: l.timerAt, kind: endHeld, lock: l.id, number: number}] {
+		c.failf("%s has no key at %d", l.id, l.timerAt)
 	}
 	if l.flags&lockUnclaimed != 0 && l.flags&lockOneCall != 0 {
 		c.failf("%s is unclaimed, and one call knows of it", l.id)
@@ -535,18 +535,18 @@ func (c *checker) grant(l *lockRecord, number uint64) {
 
 func (c *checker) freeLock(l *lockRecord) {
 	c.free++
-	if l.waiters != 0 || l.request != "" || l.terms != nil || l.flags != 0 {
+	if l.waiters != 0 || l.request != "" || l.options != nil || l.flags != 0 {
 		c.failf("%s is free and has a holder's data or waiters", l.id)
 	}
-	if !c.freed[freedLock{id: l.id, place: uint64(l.since), end: l.end}] || uint64(l.since) > c.t.freeings {
+	if !c.freed[freeLock{id: l.id, order: uint64(l.since), end: l.end}] || uint64(l.since) > c.t.freeCount {
 		c.failf("%s is not in the order of freeing at %d", l.id, l.since)
 	}
 }
 
-func (c *checker) request(r request) bool {
+func (c *checker) request(r finishedRequest) bool {
 	c.memory += r.hash()
 	c.remembered++
-	if end, ok := c.t.memory.index[callerKey{r.lock, r.id}]; !ok || end != r.end {
+	if end, ok := c.t.finished.index[callerKey{r.lock, r.id}]; !ok || end != r.end {
 		c.failf("%v is not in the index", r)
 	}
 	return true
@@ -560,13 +560,13 @@ func (c *checker) totals() {
 	if c.held != t.HeldCount() || c.contested != t.ContestedCount() || len(c.numbers) != t.WaiterCount() {
 		c.failf("counted %d held, %d contested, %d waiters", c.held, c.contested, len(c.numbers))
 	}
-	if c.free != t.freed.len() || c.free > maxFreed || c.remembered != t.memory.len() || c.remembered > maxRemembered {
+	if c.free != t.freeLocks.len() || c.free > maxFreeLocks || c.remembered != t.finished.len() || c.remembered > maxFinishedRequests {
 		c.failf("counted %d free, %d remembered", c.free, c.remembered)
 	}
 	if len(t.queue.index) != len(c.numbers) {
 		c.failf("%d in the index of the queues", len(t.queue.index))
 	}
-	if c.locks != t.locks.sum || c.queue != t.queue.sum || c.memory != t.memory.sum {
+	if c.locks != t.locks.sum || c.queue != t.queue.sum || c.memory != t.finished.sum {
 		c.failf("the sums of the hashes do not add up")
 	}
 	if s := &t.shares; c.shares != s.len() || c.shares != len(s.index) || c.tallies != len(s.tallies) || c.shareSum != s.sum {
@@ -631,10 +631,10 @@ func TestHashSeesEveryField(t *testing.T) {
 		"id": func(l *lockRecord) { l.id = "M" }, "owner": func(l *lockRecord) { l.owner = "B" },
 		"request": func(l *lockRecord) { l.request = "s" }, "version": func(l *lockRecord) { l.version++ },
 		"end": func(l *lockRecord) { l.end++ }, "since": func(l *lockRecord) { l.since++ },
-		"modified": func(l *lockRecord) { l.modified++ }, "metadata": func(l *lockRecord) { l.terms = &terms{metadata: m} },
-		"share":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}, 0) },
-		"weight":   func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 2, Limit: 3}, 0) },
-		"limit":    func(l *lockRecord) { l.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 2}, 0) },
+		"modified": func(l *lockRecord) { l.modified++ }, "metadata": func(l *lockRecord) { l.options = &acquireOptions{metadata: m} },
+		"share":    func(l *lockRecord) { l.options = newAcquireOptions(nil, command.Share{Weight: 1, Limit: 3}, 0) },
+		"weight":   func(l *lockRecord) { l.options = newAcquireOptions(nil, command.Share{Weight: 2, Limit: 3}, 0) },
+		"limit":    func(l *lockRecord) { l.options = newAcquireOptions(nil, command.Share{Weight: 1, Limit: 2}, 0) },
 		"one call": func(l *lockRecord) { l.flags = lockOneCall },
 		"flags":    func(l *lockRecord) { l.flags = lockRetried }, "moved": func(l *lockRecord) { l.owner, l.request = "Ar", "" },
 	} {
@@ -649,8 +649,8 @@ func TestHashSeesEveryField(t *testing.T) {
 		"claim": func(w *waiter) { w.claim++ }, "version": func(w *waiter) { w.version++ }, "ttl": func(w *waiter) { w.ttl++ },
 		"timeout": func(w *waiter) { w.timeout++ }, "detached": func(w *waiter) { w.detach(9) }, "detached later": func(w *waiter) { w.detach(10) },
 		"joined": func(w *waiter) { w.joined++ }, "priority": func(w *waiter) { w.priority = -w.priority },
-		"metadata": func(w *waiter) { w.terms = &terms{metadata: m} },
-		"share":    func(w *waiter) { w.terms = keepTerms(nil, command.Share{Weight: 1, Limit: 3}, 0) },
+		"metadata": func(w *waiter) { w.options = &acquireOptions{metadata: m} },
+		"share":    func(w *waiter) { w.options = newAcquireOptions(nil, command.Share{Weight: 1, Limit: 3}, 0) },
 		"enqueued": func(w *waiter) { w.flags = waiterEnqueued },
 	} {
 		c := w
@@ -658,7 +658,7 @@ func TestHashSeesEveryField(t *testing.T) {
 		see("waiter with another "+name, c.hash())
 	}
 	c, d := l, w
-	c.key, c.waiters, d.key, d.keyKind = 9, 9, 9, endDetach
+	c.timerAt, c.waiters, d.timerAt, d.timerKind = 9, 9, 9, endDetach
 	if c.hash() != l.hash() || d.hash() != w.hash() {
 		t.Error("what is derived counts in the hash")
 	}
@@ -685,7 +685,7 @@ func TestOutcomeIsReused(t *testing.T) {
 // behaves as the one that the view is of, in every answer.
 func restore(v *tableView) *table {
 	t := newTable()
-	t.at, t.token, t.seq, t.freeings = v.at, v.token, v.seq, v.freeings
+	t.now, t.lastToken, t.lastSeq, t.freeCount = v.now, v.lastToken, v.lastSeq, v.freeCount
 	v.locks.from("", func(l *lockRecord) bool {
 		t.loadLock(*l)
 		v.shares.of(l.id, func(g lockRecord) bool {
@@ -698,8 +698,8 @@ func restore(v *tableView) *table {
 		t.loadWaiter(w)
 		return true
 	})
-	v.memory.Ascend(func(r request) bool {
-		t.memory.add(r)
+	v.finished.Ascend(func(r finishedRequest) bool {
+		t.finished.add(r)
 		return true
 	})
 	t.finishLoad()

@@ -12,34 +12,42 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// This file holds the queues of the lock table (statemachine.go). The waiters of all locks are in one btree, ordered by
+// lock, then by priority, then by arrival. statemachine_grants.go promotes the first waiter when a grant ends, and
+// statemachine_expiry.go removes waiters that time out.
+//
+// The queues are replicated, but the open calls that wait for an answer exist only on the leader. A waiter is attached
+// while such a call is open. If the caller disconnects, or the leader changes, the waiter becomes detached. It keeps
+// its position for a few seconds, in which a retry of the call can reattach to it.
+
 type waiterFlags uint8
 
 const (
-	waiterEnqueued waiterFlags = 1 << iota // EnqueueWaiter made it: no call is attached, so none can be lost
-	waiterRetried                          // an attempt > 1 of its request was seen
-	waiterDetached                         // no call is attached; detachEnd is set
-	waiterOneCall                          // not more than one call is attached
-	waiterNewTerm                          // detached by a new term: its turn ends before the window does
+	waiterEnqueued waiterFlags = 1 << iota // added by Enqueue: it has no open call, so it is never detached
+	waiterRetried                          // its request was retried, so a delayed attempt may still arrive
+	waiterDetached                         // it has no open call, and expires at detachEnd
+	waiterOneCall                          // at most one call is attached; see lockOneCall
+	waiterNewTerm                          // a leader change has detached it; see promotableUntil
 )
 
-// waiter is one place in one queue. It is stored by value and never changed in
-// place: a clone of the tree may share its node.
+// waiter is one request in the queue of a lock. The tree stores it by value. Change a copy, and write that back with
+// saveWaiter, because a clone of the tree may share the node.
 type waiter struct {
 	lock            string
 	client, request string
 
-	number    uint64       // its place in log order
-	claim     uint64       // the last command that attached a call to it
-	version   int64        // what EnqueueWaiter said
-	ttl       command.Span // of the grant to come
-	timeout   command.Time // the end of the wait itself
-	detachEnd command.Time // the end of the window to claim it, if detached
-	joined    int64        // wall clock, µs
-	terms     *terms
+	number    uint64       // its order of arrival
+	claim     uint64       // identifies its newest call, so that the end of an older call does not detach it
+	version   int64        // the version that Enqueue was given, which Cancel may check
+	ttl       command.Span // of the grant that it will get
+	timeout   command.Time // when the caller stops waiting
+	detachEnd command.Time // when it expires if no call reattaches
+	joined    int64        // the leader's wall clock in µs, for listings
+	options   *acquireOptions
 
-	key       command.Time // derived: the earliest deadline that stands for it, 0 if none
-	keyKind   endKind      // derived: of that deadline
-	keySerial uint16       // derived: of that deadline
+	timerAt     command.Time // derived: the time of its earliest timer, or 0
+	timerKind   endKind      // derived: the kind of that timer
+	timerSerial uint16       // derived: the serial number of that timer
 
 	priority int32
 	flags    waiterFlags
@@ -49,29 +57,31 @@ func (w *waiter) identity() command.Caller {
 	return command.Caller{Client: w.client, Request: w.request}
 }
 
-// detach starts the window in which a call must claim the wait.
+// detach marks the waiter as disconnected. It expires at end, unless a call reattaches.
 func (w *waiter) detach(end command.Time) {
 	w.detachEnd = end
 	w.flags |= waiterDetached
 }
 
-// attach undoes what detach did. More than one call may be attached afterwards.
+// attach marks the waiter as connected. It clears waiterOneCall, because an earlier call may still be attached.
 func (w *waiter) attach() { w.flags &^= waiterDetached | waiterNewTerm | waiterOneCall }
 
-// turnEnd is until when a detached waiter gets a lock that becomes free.
-func (w *waiter) turnEnd() command.Time {
+// promotableUntil returns the time until which a detached waiter can be promoted, and at which its grant then expires.
+// After a leader change, a waiter keeps its position for failoverWindow, but it may block a free lock only for
+// reconnectWindow.
+func (w *waiter) promotableUntil() command.Time {
 	if w.flags&waiterNewTerm != 0 {
-		return w.detachEnd - command.Time(termWindow-detachWindow)
+		return w.detachEnd - command.Time(failoverWindow-reconnectWindow)
 	}
 	return w.detachEnd
 }
 
-// bytes is what a waiter counts in the table's limit (internal/model/locktable).
+// bytes returns the waiter's size, as the table's limit on bytes counts it.
 func (w *waiter) bytes() int64 {
-	return waiterBytes + int64(len(w.lock)+len(w.client)+len(w.request)) + w.terms.bytes()
+	return waiterBytes + int64(len(w.lock)+len(w.client)+len(w.request)) + w.options.bytes()
 }
 
-// end is when the wait is over if nothing happens, and by what.
+// end returns when the waiter expires, and whether that is by its timeout or by being detached.
 func (w *waiter) end() (command.Time, endKind) {
 	if w.flags&waiterDetached != 0 && w.detachEnd < w.timeout {
 		return w.detachEnd, endDetach
@@ -79,8 +89,8 @@ func (w *waiter) end() (command.Time, endKind) {
 	return w.timeout, endWait
 }
 
-// ending is the event of the wait that its end brings about.
-func (w *waiter) ending() fsm.EventKind {
+// expiryEvent returns the event that reports the waiter's expiry: TimedOut, or Lapsed if its caller did not reconnect.
+func (w *waiter) expiryEvent() fsm.EventKind {
 	if _, kind := w.end(); kind == endDetach {
 		return fsm.Lapsed
 	}
@@ -101,11 +111,11 @@ func (w *waiter) hash() uint64 {
 	}
 	h = codec.HashWord(h, uint64(w.joined))
 	h = codec.HashWord(h, uint64(uint32(w.priority))<<8|uint64(w.flags))
-	return codec.HashEnd(w.terms.hash(h))
+	return codec.HashEnd(w.options.hash(h))
 }
 
-// waiterLess orders the waiters of all locks: by lock, then as the queue goes.
-// To change the order, change comparePlaces, head and tail with it.
+// waiterLess orders waiters by lock, then by higher priority, then by arrival. comparePlaces, head and tail must agree
+// with it.
 func waiterLess(a, b waiter) bool {
 	if a.lock != b.lock {
 		return a.lock < b.lock
@@ -116,13 +126,13 @@ func waiterLess(a, b waiter) bool {
 	return a.number < b.number
 }
 
-// head and tail are keys before and behind every waiter of a lock.
+// head and tail return search keys that sort before and after all waiters of a lock.
 func head(lock string) waiter { return waiter{lock: lock, priority: 1<<31 - 1} }
 
 func tail(lock string) waiter { return waiter{lock: lock, priority: -1 << 31, number: 1<<64 - 1} }
 
-// waiterTree holds the waiters of all locks; the queue of one lock is a range
-// of it. One tree, because one clone then covers every queue.
+// waiterTree holds the waiters of all locks, so the queue of one lock is a range of it. With a single tree, one
+// copy-on-write clone gives a snapshot of every queue.
 type waiterTree struct{ *btree.BTreeG[waiter] }
 
 func newWaiterTree() waiterTree { return waiterTree{btree.NewG(32, waiterLess)} }
@@ -136,13 +146,13 @@ func (t waiterTree) of(lock string, fn func(w waiter) bool) {
 	})
 }
 
-// callerKey is what the index finds a waiter by.
+// callerKey identifies the request of one caller for one lock.
 type callerKey struct {
 	lock string
 	id   command.Caller
 }
 
-// queuePlace is the rest of a waiter's key in the tree.
+// queuePlace is a waiter's sort key within the queue of its lock.
 type queuePlace struct {
 	number   uint64
 	priority int32
@@ -150,38 +160,37 @@ type queuePlace struct {
 
 func (w *waiter) place() queuePlace { return queuePlace{w.number, w.priority} }
 
-// comparePlaces orders the places of one queue.
+// comparePlaces sorts by higher priority, then by arrival.
 func comparePlaces(a, b queuePlace) int {
 	return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.number, b.number))
 }
 
-// waitQueue is the waiters of the table, and by whom they wait.
+// waitQueue is the tree of all waiters, with its indexes.
 type waitQueue struct {
 	tree  waiterTree
-	sum   uint64
-	bytes int64 // derived: of all waiters
-	usage usage // derived
-	// index is derived. Without it, a claim or a cancel would walk the queue,
-	// and a thousand callers that go away together cost a million steps.
+	sum   uint64 // of the waiters' hashes
+	bytes int64  // derived: the size of all waiters
+	usage usage  // derived: for quotas
+	// index is derived, and finds the waiter of a caller. Without it, each retry or cancellation would scan the queue.
 	index map[callerKey]queuePlace
-	// lines is derived. It has the order of those long queues of which a
-	// position in the middle was asked for: after a failover ten thousand
-	// waiters may claim their places, and each is told how many stand before.
-	lines map[string]*line
+	// positions is derived, and has an index for each long queue in which a caller has asked for its position. After a
+	// failover, ten thousand waiters may reconnect at once, and each answer has the waiter's position.
+	positions map[string]*positionIndex
 }
 
-// line is the order of one queue. It has parts, so that a change in a huge queue moves few places.
-type line struct {
-	parts  [][]queuePlace // none is empty
-	length int
-	most   int // its greatest length; the arrays still have that size
+// positionIndex is a sorted list of the waiters of one queue, which finds a position without a scan. The list is split
+// into parts, so that an insertion or a removal copies only one part.
+type positionIndex struct {
+	parts     [][]queuePlace // none is empty
+	length    int
+	maxLength int // the highest length so far, for which its arrays were allocated
 }
 
-// maxPart is how many places a part of a line may have.
+// maxPart is the maximum length of a part of a positionIndex.
 const maxPart = 2048
 
-// search returns the part in which a place is or belongs, and its index there.
-func (l *line) search(p queuePlace) (part, i int) {
+// search returns the part that contains p, or that should contain it, and the index within that part.
+func (l *positionIndex) search(p queuePlace) (part, i int) {
 	part, _ = slices.BinarySearchFunc(l.parts[:len(l.parts)-1], p, func(places []queuePlace, p queuePlace) int {
 		return comparePlaces(places[len(places)-1], p)
 	})
@@ -189,7 +198,7 @@ func (l *line) search(p queuePlace) (part, i int) {
 	return part, i
 }
 
-func (l *line) position(p queuePlace) int {
+func (l *positionIndex) position(p queuePlace) int {
 	part, n := l.search(p)
 	for _, places := range l.parts[:part] {
 		n += len(places)
@@ -197,21 +206,21 @@ func (l *line) position(p queuePlace) int {
 	return n
 }
 
-func (l *line) insert(p queuePlace) {
+func (l *positionIndex) insert(p queuePlace) {
 	part, i := l.search(p)
 	places := slices.Insert(l.parts[part], i, p)
 	if l.parts[part] = places; len(places) > maxPart {
 		l.parts = slices.Replace(l.parts, part, part+1, slices.Clone(places[:maxPart/2]), slices.Clone(places[maxPart/2:]))
 	}
 	l.length++
-	l.most = max(l.most, l.length)
+	l.maxLength = max(l.maxLength, l.length)
 }
 
-func (l *line) remove(p queuePlace) {
+func (l *positionIndex) remove(p queuePlace) {
 	switch part, i := l.search(p); {
 	case len(l.parts[part]) == 1:
 		l.parts = slices.Delete(l.parts, part, part+1)
-	case i == 0: // the next one's turn: nothing moves
+	case i == 0: // the usual case, which needs no copy
 		l.parts[part] = l.parts[part][1:]
 	default:
 		l.parts[part] = slices.Delete(l.parts[part], i, i+1)
@@ -219,21 +228,22 @@ func (l *line) remove(p queuePlace) {
 	l.length--
 }
 
-// isSparse reports whether the arrays are mostly empty. No limit of bytes counts the waiters that have left.
-func (l *line) isSparse() bool {
-	return l.length <= max(longQueue/2, l.most/4) || len(l.parts) > 1+4*l.length/maxPart
+// isSparse reports whether most of the index's memory is unused. Such an index is dropped, because the table's limit on
+// bytes does not count that memory.
+func (l *positionIndex) isSparse() bool {
+	return l.length <= max(longQueue/2, l.maxLength/4) || len(l.parts) > 1+4*l.length/maxPart
 }
 
-// longQueue is where a line is kept instead of counting.
+// longQueue is the length from which a queue gets a positionIndex. Shorter ones are scanned.
 const longQueue = 64
 
 func newWaitQueue() waitQueue {
-	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[callerKey]queuePlace{}, lines: map[string]*line{}}
+	return waitQueue{tree: newWaiterTree(), usage: usage{}, index: map[callerKey]queuePlace{}, positions: map[string]*positionIndex{}}
 }
 
 func (q *waitQueue) len() int { return q.tree.Len() }
 
-// put writes a waiter, a new one or one whose key is as before.
+// put adds a waiter, or replaces one with the same sort key.
 func (q *waitQueue) put(w *waiter) {
 	old, had := q.tree.ReplaceOrInsert(*w)
 	if had {
@@ -241,7 +251,7 @@ func (q *waitQueue) put(w *waiter) {
 		q.count(&old, -1)
 	} else {
 		q.index[callerKey{w.lock, w.identity()}] = w.place()
-		if l := q.lines[w.lock]; l != nil {
+		if l := q.positions[w.lock]; l != nil {
 			l.insert(w.place())
 		}
 	}
@@ -249,7 +259,7 @@ func (q *waitQueue) put(w *waiter) {
 	q.count(w, 1)
 }
 
-// count adds a waiter to the derived sums: n is 1, or -1 to take it out again.
+// count updates the derived totals. n is 1 to add the waiter, and -1 to subtract it.
 func (q *waitQueue) count(w *waiter, n int64) {
 	bytes := w.bytes()
 	q.bytes += n * bytes
@@ -264,16 +274,16 @@ func (q *waitQueue) remove(w *waiter) {
 	q.sum -= old.hash()
 	q.count(&old, -1)
 	delete(q.index, callerKey{w.lock, w.identity()})
-	l := q.lines[w.lock]
+	l := q.positions[w.lock]
 	if l == nil {
 		return
 	}
 	if l.remove(w.place()); l.isSparse() {
-		delete(q.lines, w.lock)
+		delete(q.positions, w.lock)
 	}
 }
 
-// find returns an identity's waiter at a lock.
+// find returns a caller's waiter for a lock.
 func (q *waitQueue) find(lock string, id command.Caller) (waiter, bool) {
 	p, ok := q.index[callerKey{lock, id}]
 	if !ok {
@@ -286,7 +296,7 @@ func (q *waitQueue) at(lock string, p queuePlace) (waiter, bool) {
 	return q.tree.Get(waiter{lock: lock, priority: p.priority, number: p.number})
 }
 
-// first is the waiter whose turn is next.
+// first returns the waiter at the front of a lock's queue.
 func (q *waitQueue) first(lock string) (first waiter, ok bool) {
 	q.tree.of(lock, func(w waiter) bool {
 		first, ok = w, true
@@ -295,10 +305,10 @@ func (q *waitQueue) first(lock string) (first waiter, ok bool) {
 	return first, ok
 }
 
-// position is how many stand before w in its queue, which has length waiters.
+// position returns the number of waiters ahead of w. length is the length of its queue.
 func (q *waitQueue) position(w *waiter, length int) (n int) {
 	if length >= longQueue {
-		return q.line(w.lock, length).position(w.place())
+		return q.positionsOf(w.lock, length).position(w.place())
 	}
 	q.tree.of(w.lock, func(other waiter) bool {
 		if other.number == w.number {
@@ -310,22 +320,22 @@ func (q *waitQueue) position(w *waiter, length int) (n int) {
 	return n
 }
 
-// line returns a queue's order, which is kept until most of the queue has left.
-func (q *waitQueue) line(lock string, length int) *line {
-	l := q.lines[lock]
+// positionsOf returns the positionIndex of a queue, and builds it on first use.
+func (q *waitQueue) positionsOf(lock string, length int) *positionIndex {
+	l := q.positions[lock]
 	if l == nil {
 		places := make([]queuePlace, 0, length)
 		q.tree.of(lock, func(w waiter) bool {
 			places = append(places, w.place())
 			return true
 		})
-		l = &line{parts: slices.Collect(slices.Chunk(places, maxPart/2)), length: len(places), most: len(places)}
-		q.lines[lock] = l
+		l = &positionIndex{parts: slices.Collect(slices.Chunk(places, maxPart/2)), length: len(places), maxLength: len(places)}
+		q.positions[lock] = l
 	}
 	return l
 }
 
-// isLast reports whether nobody stands after w in its queue.
+// isLast reports whether w is at the back of its queue.
 func (q *waitQueue) isLast(w *waiter) (last bool) {
 	q.tree.DescendLessOrEqual(tail(w.lock), func(other waiter) bool {
 		last = other.number == w.number
@@ -334,8 +344,8 @@ func (q *waitQueue) isLast(w *waiter) (last bool) {
 	return last
 }
 
-// attached returns the waiters that a new term detaches: copies, as the tree
-// must not change while it is walked.
+// attached returns copies of all waiters that have an open call. The caller changes them afterwards, because the tree
+// must not change during an iteration.
 func (q *waitQueue) attached() (ws []waiter) {
 	q.tree.Ascend(func(w waiter) bool {
 		if w.flags&(waiterEnqueued|waiterDetached) == 0 {
@@ -346,7 +356,7 @@ func (q *waitQueue) attached() (ws []waiter) {
 	return ws
 }
 
-// waiterOf finds an identity's wait for an open lock.
+// waiterOf returns a caller's waiter for the lock l.
 func (t *table) waiterOf(l *openLock, id command.Caller) (waiter, bool) {
 	if l.waiters == 0 {
 		return waiter{}, false
@@ -354,24 +364,25 @@ func (t *table) waiterOf(l *openLock, id command.Caller) (waiter, bool) {
 	return t.queue.find(l.id, id)
 }
 
-// saveWaiter writes a waiter and sees to it that its end is met.
+// saveWaiter stores a waiter, and schedules its expiry.
 func (t *table) saveWaiter(w *waiter) {
 	t.scheduleWaiter(w)
 	t.queue.put(w)
 }
 
-// leave takes a waiter out of the queue and tells how its wait ended. The event gets its
-// lock from showLock.
-func (t *table) leave(l *openLock, w *waiter, kind fsm.EventKind) {
+// removeWaiter takes a waiter out of its queue, and adds an event from which the leader answers its call.
+// completeEvents later adds the state of the lock to that event.
+func (t *table) removeWaiter(l *openLock, w *waiter, kind fsm.EventKind) {
 	t.queue.remove(w)
 	t.countWaiter(l, -1)
 	if kind == fsm.TimedOut && w.flags&waiterRetried != 0 {
-		t.remember(l.id, w.identity(), denial{code: pb.ErrorCode_TIMEOUT})
+		t.remember(l.id, w.identity(), rejection{code: pb.ErrorCode_TIMEOUT})
 	}
 	t.events = append(t.events, fsm.Event{Kind: kind, Waiter: w.number, ID: w.identity()})
-	t.waits = append(t.waits, fsm.Wait{Waited: max(0, t.wall-w.joined), Metadata: w.terms.pairs()})
+	t.waits = append(t.waits, fsm.Wait{Waited: max(0, t.wall-w.joined), Metadata: w.options.pairs()})
 }
 
+// countWaiter changes the length of a lock's queue by 1 or -1.
 func (t *table) countWaiter(l *openLock, by int32) {
 	was := l.waiters
 	l.waiters += by
@@ -384,36 +395,36 @@ func (t *table) countWaiter(l *openLock, by int32) {
 	}
 }
 
-// join puts a new waiter into the queue, if the bounds allow.
-func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags waiterFlags, r *command.Result) {
+// addWaiter queues a caller, or rejects it if the queue, the table or the caller's quota is full.
+func (t *table) addWaiter(l *openLock, c *command.Command, id command.Caller, flags waiterFlags, r *command.Result) {
 	if int64(l.waiters) >= t.bounds.LockWaiters {
-		t.refuse(l, c, r, denial{pb.ErrorCode_WAIT_QUEUE_FULL, t.bounds.LockWaiters})
+		t.reject(l, c, r, rejection{pb.ErrorCode_WAIT_QUEUE_FULL, t.bounds.LockWaiters})
 		return
 	}
 	if int64(t.queue.len()) >= t.bounds.Waiters {
-		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Waiters})
+		t.reject(l, c, r, rejection{pb.ErrorCode_RATE_LIMITED, t.bounds.Waiters})
 		return
 	}
-	if t.full(l) {
-		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
+	if t.isAtByteLimit(l) {
+		t.reject(l, c, r, rejection{pb.ErrorCode_RATE_LIMITED, t.bounds.Bytes})
 		return
 	}
 	if limit := t.quotaReached(l, c, true); limit != 0 {
-		t.refuse(l, c, r, denial{pb.ErrorCode_RATE_LIMITED, limit})
+		t.reject(l, c, r, rejection{pb.ErrorCode_RATE_LIMITED, limit})
 		return
 	}
-	if repeated(c) {
+	if isRetry(c) {
 		flags |= waiterRetried
 	}
-	if flags&waiterEnqueued == 0 && t.follows(command.KnowsWhoIsTold) {
+	if flags&waiterEnqueued == 0 && t.hasRule(command.TracksDelivery) {
 		flags |= waiterOneCall
 	}
-	t.seq++
+	t.lastSeq++
 	w := waiter{
 		lock: l.id, client: id.Client, request: id.Request,
-		number: t.seq, claim: t.seq,
-		ttl: c.TTL, timeout: t.at.Plus(c.Timeout), joined: t.wall,
-		terms: keepTerms(c.Metadata, c.Share, t.askerOf(c)), priority: c.Priority, flags: flags,
+		number: t.lastSeq, claim: t.lastSeq,
+		ttl: c.TTL, timeout: t.now.Plus(c.Timeout), joined: t.wall,
+		options: newAcquireOptions(c.Metadata, c.Share, t.senderOf(c)), priority: c.Priority, flags: flags,
 	}
 	if flags&waiterEnqueued != 0 {
 		w.version = c.Version
@@ -424,29 +435,30 @@ func (t *table) join(l *openLock, c *command.Command, id command.Caller, flags w
 	if !t.queue.isLast(&w) {
 		position = t.queue.position(&w, int(l.waiters))
 	}
-	t.queued(&w, position, r)
+	t.answerQueued(&w, position, r)
 }
 
-// claim attaches a call to the wait that its identity has already.
-func (t *table) claim(l *openLock, w *waiter, c *command.Command, r *command.Result) {
-	t.seq++
-	w.claim, w.terms = t.seq, w.terms.alsoAskedBy(t.askerOf(c))
-	alone := w.flags&waiterDetached != 0 && t.follows(command.KnowsWhoIsTold)
+// reattach attaches a new call, usually a retry, to its caller's existing waiter. The waiter keeps its position. A
+// first attempt without a request ID may also extend the timeout.
+func (t *table) reattach(l *openLock, w *waiter, c *command.Command, r *command.Result) {
+	t.lastSeq++
+	w.claim, w.options = t.lastSeq, w.options.alsoSentBy(t.senderOf(c))
+	alone := w.flags&waiterDetached != 0 && t.hasRule(command.TracksDelivery)
 	w.attach()
 	if alone {
 		w.flags |= waiterOneCall
 	}
-	if repeated(c) {
+	if isRetry(c) {
 		w.flags |= waiterRetried
 	}
 	if c.Request == "" && c.Attempt <= 1 {
-		w.timeout = max(w.timeout, t.at.Plus(c.Timeout))
+		w.timeout = max(w.timeout, t.now.Plus(c.Timeout))
 	}
 	t.saveWaiter(w)
-	t.queued(w, t.queue.position(w, int(l.waiters)), r)
+	t.answerQueued(w, t.queue.position(w, int(l.waiters)), r)
 }
 
-// queued fills in the answer of a call that waits from now on.
-func (t *table) queued(w *waiter, position int, r *command.Result) {
+// answerQueued fills in the result of a command whose caller now waits.
+func (t *table) answerQueued(w *waiter, position int, r *command.Result) {
 	r.Queued, r.Waiter, r.Claim, r.Position = true, w.number, w.claim, int32(position)
 }

@@ -42,8 +42,8 @@ func TestTenThousandWithdrawals(t *testing.T) {
 		e.Commands = append(e.Commands, command.Command{Kind: command.Withdraw, Lock: "L", Client: "B", Request: fmt.Sprint(i * 7919 % n)})
 	}
 	out := tab.apply(e)
-	if len(out.Events) != n || tab.WaiterCount() != 0 || tab.ContestedCount() != 0 || tab.memory.len() != n {
-		t.Fatalf("%d events, %d wait, %d remembered", len(out.Events), tab.WaiterCount(), tab.memory.len())
+	if len(out.Events) != n || tab.WaiterCount() != 0 || tab.ContestedCount() != 0 || tab.finished.len() != n {
+		t.Fatalf("%d events, %d wait, %d remembered", len(out.Events), tab.WaiterCount(), tab.finished.len())
 	}
 	requireSound(t, tab, "after the withdrawals")
 }
@@ -122,8 +122,8 @@ func TestPositionsInLongQueues(t *testing.T) {
 		w, _ := q.first("L")
 		q.remove(&w)
 	}
-	if len(q.lines) != 0 || len(q.index) != 0 || q.sum != 0 {
-		t.Fatalf("left: %d lines, %d in the index", len(q.lines), len(q.index))
+	if len(q.positions) != 0 || len(q.index) != 0 || q.sum != 0 {
+		t.Fatalf("left: %d lines, %d in the index", len(q.positions), len(q.index))
 	}
 }
 
@@ -202,12 +202,12 @@ func TestQueueThatHasShrunkKeepsNoLongLine(t *testing.T) {
 		"the last leave":  func(i int) int { return n - 1 - i },
 	} {
 		q := &queueUp(t, n).queue
-		q.line("L", n)
+		q.positionsOf("L", n)
 		for i := range n - left {
 			w, _ := q.find("L", command.Caller{Client: "B", Request: fmt.Sprint(leaver(i))})
 			q.remove(&w)
 		}
-		if len(q.lines) != 0 {
+		if len(q.positions) != 0 {
 			t.Errorf("%s: %d waiters keep the line of %d", name, left, n)
 		}
 	}
@@ -235,7 +235,7 @@ func TestLineOfAHugeQueueHasSmallParts(t *testing.T) {
 		if got := q.position(waiterAt(order[i]), len(order)); got != i {
 			t.Fatalf("step %d: the position is %d, want %d", step, got, i)
 		}
-		if l := q.lines["L"]; l != nil && slices.ContainsFunc(l.parts, func(part []queuePlace) bool { return len(part) > mostMoved }) {
+		if l := q.positions["L"]; l != nil && slices.ContainsFunc(l.parts, func(part []queuePlace) bool { return len(part) > mostMoved }) {
 			t.Fatalf("step %d: a part has more than %d places", step, mostMoved)
 		}
 	}

@@ -221,12 +221,12 @@ func (o *simOracle) first(m *simMember, e *raftpb.Entry) {
 			o.s.fail("%s: entry %d: %w", m.name, e.GetIndex(), err)
 			return
 		}
-		if !decoded.Format.Has(command.KnowsWhoIsTold) {
+		if !decoded.Format.Has(command.TracksDelivery) {
 			o.oldRules, o.oldTerm = o.s.now, e.GetTerm()
 		}
 		if decoded.First {
 			o.begun = decoded.Stamp
-		} else if len(decoded.Commands) == 0 && decoded.Format.Has(command.KnowsWhoIsTold) {
+		} else if len(decoded.Commands) == 0 && decoded.Format.Has(command.TracksDelivery) {
 			o.sweep = e.GetIndex()
 		}
 		o.stamp(e, &decoded)

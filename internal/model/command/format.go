@@ -17,7 +17,7 @@ const (
 // statemachine.go lists the table's own rules.
 const (
 	BytesLimit     Format = 2 // what the table keeps is bounded in bytes
-	KnowsWhoIsTold Format = 2 // a grant that nobody heard of ends early
+	TracksDelivery Format = 2 // a grant whose caller never got the answer expires early
 
 	Quotas Format = 3 // a command can carry the limits of its identity
 	Shares Format = 3 // commands have a weight and a limit, results a floor

@@ -33,15 +33,20 @@ func TestInstanceThatLeavesAtItsStartGetsTheSecret(t *testing.T) {
 	}
 }
 
-func TestInstanceThatLeavesBeforeTheBootstrapGetsTheSecret(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true})
-		batch := s.Start("")
-		batch.Leave()
-		time.Sleep(20 * time.Second)
-		s.Start("")
-		s.grantsWithin(20*time.Second, batch.Client())
-	})
+// With Join, the instances ask each other who goes first. Their IDs are random, so it takes several that have left.
+func TestInstancesThatLeaveFirstHoldUpNoBootstrap(t *testing.T) {
+	for _, withoutJoin := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: withoutJoin})
+			programs := start(s.Deployment, 8)
+			for _, batch := range programs {
+				batch.Leave()
+			}
+			time.Sleep(10 * time.Second)
+			s.Start("")
+			s.grantsWithin(20*time.Second, programs[0].Client())
+		})
+	}
 }
 
 // awaitReady returns how long it took until all instances were ready.

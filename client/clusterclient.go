@@ -41,7 +41,7 @@ func newClusterClient(cfg Config, stream bool) (*clusterClient, error) {
 		Endpoints: cfg.Endpoints, DialTimeout: cfg.DialTimeout, RequestTimeout: cfg.RequestTimeout,
 		KeepAlive:      keepalive.ClientParameters{Time: cfg.KeepAlive.Time, Timeout: cfg.KeepAlive.Timeout, PermitWithoutStream: cfg.KeepAlive.PermitWithoutStream},
 		MaxMessageSize: cfg.MaxMessageSize, TLS: cfg.TLS, DialOptions: cfg.DialOptions, NoLookup: cfg.NoLookup,
-		Stream: stream, ReasonOf: publicErrors.ReasonOf,
+		Stream: stream, ReasonOf: publicErrors.ReasonOf, HangUpAdvice: cfg.hangUpAdvice(),
 	}
 	if cfg.EnableMetrics {
 		c.metrics = newCounters()

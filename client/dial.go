@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/certs"
 	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/base/owned"
+	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // Dial returns a client for the cluster at cfg.Endpoints. It loads cfg.TLSFiles, but does not
@@ -65,6 +66,17 @@ func Dial(cfg Config) (Client, error) {
 		return nil, fmt.Errorf("dial: %w: %w", ErrInvalidArgument, err)
 	}
 	return c, nil
+}
+
+// hangUpAdvice is "" if DialOptions may have set up the connection in some other way.
+func (c *Config) hangUpAdvice() string {
+	switch {
+	case c.TLS != nil || c.TLSFiles != (TLSFiles{}):
+		return failure.AdvicePort
+	case len(c.DialOptions) == 0:
+		return failure.AdviceWithoutTLS
+	}
+	return ""
 }
 
 // NewRaftLockClient is like [Dial], but returns a [RaftLockClient].

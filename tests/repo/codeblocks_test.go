@@ -36,7 +36,7 @@ var claims = []claim{
 	{page: "docs/guides/testing.md", source: "examples/service/api_test.go", test: "TestAnswers"},
 	{page: "docs/guides/testing.md", source: "examples/service/main_test.go", test: "TestRunMigratesUnderALock"},
 	{page: "docs/reference/benchmarks.md", prefix: "make compare\n", file: "bench/plan_test.go", test: "TestEverySystemGrantsAndRefuses"},
-	{page: "docs/guides/other-setups.md", source: "embed/example_pages_test.go", test: "TestProgramOfFixedMembers"},
+	{page: "docs/guides/other-setups.md", source: "embed/example_pages_test.go", test: "TestRemoteProgramOfFixedMembers"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/main.go", file: "cmd/raftlock/doc_examples_linux_test.go", test: "TestLongFirstStepsPage"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/api.go", file: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},
 	{page: "docs/guides/first-steps.md", source: "examples/service/jobs.go", file: "examples/service/service_test.go", test: "TestBillsAndReportsSurviveFaults"},

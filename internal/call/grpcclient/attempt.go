@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"regexp"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -206,6 +207,9 @@ func (x *exchange) conclude(ctx context.Context, refusal *failure.Failure, err e
 	return refusal
 }
 
+// hungUp matches what gRPC says if the other side closes a connection before its first answer.
+var hungUp = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|remote error: tls: bad certificate|write: (broken pipe|connection reset)`)
+
 // failureOf is what the error of an attempt with this context means.
 func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure.Failure {
 	if errors.Is(err, errDeclined) {
@@ -224,6 +228,9 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 		return f
 	}
 	f, unfit := failureOfStatus(err, sent)
+	if advice := x.client.cfg.HangUpAdvice; advice != "" && hungUp.MatchString(f.Reason) {
+		f.Reason += "; " + advice
+	}
 	timedOut, opts := f.Code == pb.ErrorCode_TIMEOUT, callctx.OptionsOf(ctx)
 	if deadline, _ := ctx.Deadline(); x.client.ranOut(ctx) {
 		slow := timedOut && x.Wait == 0 && x.took >= max(min(suspectAfter, deadline.Sub(x.Sent)/2), runqueue.Stretch(0)/2)

@@ -73,8 +73,6 @@ var hungUp = regexp.MustCompile(`connection error: desc = "error reading server 
 // cutOff is what gRPC says when a connection ends later. A peer port causes that, too.
 var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ read: connection reset by peer)`)
 
-const clientPort = "with fixed members, check that this is its client port, not its peer port"
-
 // unconnected is how gRPC wraps any other reason why it has no connection.
 var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)
 
@@ -83,8 +81,12 @@ var statusPrefix = regexp.MustCompile(`rpc error: code = \S+ desc = `)
 
 // withoutGRPC takes gRPC's wrappings off a text.
 func withoutGRPC(text string) string {
-	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls, or --secret-file if it has a secret (a generated one admits only commands beside an instance: docs/guides/security.md); "+clientPort)
-	text = cutOff.ReplaceAllString(text, "the member closed the connection: if it is still running, "+clientPort)
+	text = strings.ReplaceAll(text, "; "+failure.AdviceWithoutTLS, "") // the command has flags for that
+	if hungUp.MatchString(text) {
+		text = strings.ReplaceAll(text, "; "+failure.AdvicePort, "") // the replacement has it
+	}
+	text = hungUp.ReplaceAllString(text, "the member closed the connection: if it uses TLS, give --ca or --tls, or --secret-file if it has a secret (a generated one admits only commands beside an instance: docs/guides/security.md); "+failure.AdvicePort)
+	text = cutOff.ReplaceAllString(text, "the member closed the connection: if it is still running, "+failure.AdvicePort)
 	text = refusedOnWindows.ReplaceAllString(text, "connection refused")
 	text = dialling.ReplaceAllString(text, "$1")
 	text = unconnected.ReplaceAllStringFunc(text, func(wrapped string) string {

@@ -26,13 +26,16 @@ func identities(dialect fence.Dialect, table string) []string {
 			started = `extract(epoch FROM pg_postmaster_start_time())`
 			// A recovery discards the statistics, and a clean shutdown keeps them.
 			recovered = `coalesce(extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time()), ` + started + `)`
+			// So does the clean shutdown of a standby, whose statistics are the primary's if it began as a cold copy. Restarted
+			// as the primary, it also keeps the timeline. Until its next restart, it has replayed a log, but has received none.
+			wasStandby = recovered + ` < ` + started + ` AND pg_last_wal_replay_lsn() IS NOT NULL AND pg_last_wal_receive_lsn() IS NULL`
 			// The timeline in the control file lags behind a promotion.
 			timeline = `(pg_control_system()).system_identifier::text || '/' || left(pg_walfile_name(pg_current_wal_lsn()), 8)`
 		)
 		since := func(seconds string) string {
 			return `(` + seconds + ` * 1000000)::bigint::text || '/' || pg_typeof(NULL::` + table + `)::oid::text`
 		}
-		return []string{timeline + ` || '/' || ` + since(recovered), since(started)}
+		return []string{timeline + ` || '/' || ` + since(`CASE WHEN `+wasStandby+` THEN `+started+` ELSE `+recovered+` END`), since(started)}
 	case fence.MySQL:
 		// Recovery rolls back a commit that the binary log has lost.
 		const syncs = `@@innodb_flush_log_at_trx_commit = 1 AND (@@sync_binlog = 1 OR NOT @@log_bin)`

@@ -50,6 +50,10 @@ import (
 // innodb_flush_log_at_trx_commit or sync_binlog other than 1, and MariaDB in a new container, because
 // its ID comes from the MAC address.
 //
+// Make a standby of PostgreSQL the primary by promoting it. If you restart it without standby.signal instead,
+// it keeps the timeline. If it also began as a copy of the stopped primary, only that start tells the two apart,
+// so let an instance write the record before you restart that server again.
+//
 // # The table
 //
 // A cluster with scheduled jobs or Once has further rows, whose names begin with "raftlock:work".

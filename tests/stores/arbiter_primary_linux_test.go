@@ -108,6 +108,48 @@ func TestPrimaryOfPostgreSQL(t *testing.T) {
 	wantPrimary(t, "with a new table, as in a restore", promoted, primaryOf(t, "pgx", app), false)
 }
 
+// A copy of the stopped primary has its system identifier, its timeline and its statistics.
+func TestPrimaryFromAColdCopy(t *testing.T) {
+	t.Parallel()
+	const bin = "/usr/lib/postgresql/*/bin/"
+	s := newServer(t)
+	s.run(bin+"initdb", "--no-sync", "--no-locale", "-E", "UTF8", "-A", "trust", "-U", "postgres", "data")
+	sourceOf := func(port string) string {
+		return "user=postgres dbname=postgres sslmode=disable host=" + s.dir + " port=" + port
+	}
+	primary, standby := sourceOf("5432"), sourceOf("5433")
+	start := func(data, port string) (stop func()) {
+		server := s.command(bin+"postgres", "-D", data, "-h", "", "-k", s.dir, "-p", port, "-c", "fsync=off", "-c", "primary_conninfo="+primary)
+		return s.serve(server, syscall.SIGINT, "postgres", sourceOf(port))
+	}
+	stop := start("data", "5432")
+	first := primaryOf(t, "pgx", primary)
+	stop()
+	for _, copied := range []string{"restarted", "promoted"} {
+		s.run("/bin/cp", "-a", "data", copied)
+		must(t, os.WriteFile(filepath.Join(s.dir, copied, "standby.signal"), nil, 0o644))
+	}
+	start("data", "5432")
+	wantPrimary(t, "in the restart for the copy", first, primaryOf(t, "pgx", primary), true)
+
+	start("restarted", "5433")()
+	must(t, os.Remove(filepath.Join(s.dir, "restarted", "standby.signal")))
+	stop = start("restarted", "5433")
+	wantPrimary(t, "on a copy that is restarted as the primary", first, primaryOf(t, "pgx", standby), false)
+	stop()
+
+	// A promotion has its own timeline. Its ID must stay as earlier releases compute it, and as it is after a restart.
+	stop = start("promoted", "5433")
+	admin := connect(t, "postgres", standby)
+	(&shop{t: t, ctx: t.Context(), pool: admin}).await("SELECT count(pg_last_wal_receive_lsn())")
+	wantValue(t, admin, "SELECT pg_promote()", "true")
+	promoted := primaryOf(t, "pgx", standby)
+	wantPrimary(t, "in the promotion of a copy", first, promoted, false)
+	stop()
+	start("promoted", "5433")
+	wantPrimary(t, "in a clean restart after that", promoted, primaryOf(t, "pgx", standby), true)
+}
+
 // The nodes are different primaries, and a load balancer gives each instance another one.
 func TestRolloutOnGalera(t *testing.T) {
 	one, two := startGalera(t)

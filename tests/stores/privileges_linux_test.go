@@ -42,9 +42,9 @@ func TestNewTablesAreClosedToVisitors(t *testing.T) {
 		})
 		for _, table := range []string{"raftlock_arbiter", "raftlock_fences", "raftlock_fences_runs"} {
 			wantAccess("anon", table, "false")
+			wantAccess("authenticated", table, "false")
 			wantAccess("worker", table, "true")
 		}
-		wantAccess("authenticated", "raftlock_arbiter", "false")
 		must(t, fence.NewDB(connect(t, "pgx", source+" user=worker"), fence.PostgreSQL).CreateTable(t.Context()))
 		if warning := exposure(driver, own) + exposure("pgx", source+" user=worker"); warning != "" {
 			t.Errorf("%s: a closed table gives the warning %q", driver, warning)
@@ -80,8 +80,8 @@ func TestSchemaScriptsCloseTheirTables(t *testing.T) {
 	must(t, err)
 	script := record + tokens
 	execAll(t, admin, script) // none of the roles exists
-	execAll(t, admin, "CREATE ROLE anon", "CREATE ROLE web_anon", "CREATE ROLE authenticated", "CREATE ROLE worker",
-		"ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, web_anon, authenticated, worker")
+	execAll(t, admin, "CREATE ROLE anon", "CREATE ROLE anonymous", "CREATE ROLE web_anon", "CREATE ROLE authenticated", "CREATE ROLE worker",
+		"ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon, anonymous, web_anon, authenticated, worker")
 	for name, migrate := range map[string]func(*testing.T){
 		"whole": func(t *testing.T) { execAll(t, admin, script) },
 		"split": func(t *testing.T) { execAll(t, admin, strings.Split(script, ";")...) },
@@ -102,7 +102,8 @@ func TestSchemaScriptsCloseTheirTables(t *testing.T) {
 			migrate(t)
 			wantOpenTables("anon", "")
 			wantOpenTables("web_anon", "")
-			wantOpenTables("authenticated", "raftlock_fences raftlock_fences_runs")
+			wantOpenTables("authenticated", "")
+			wantOpenTables("anonymous", "")
 			wantOpenTables("worker", "raftlock_arbiter raftlock_fences raftlock_fences_runs")
 			execAll(t, admin, "GRANT SELECT ON raftlock_arbiter, raftlock_fences TO anon", script) // the owner's later grants stay
 			wantOpenTables("anon", "raftlock_arbiter raftlock_fences")

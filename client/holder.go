@@ -55,6 +55,8 @@ type holder struct {
 	manual   atomic.Bool  // DoWithLock has it, and does not renew
 	renewing atomic.Int32 // calls of that handle's Renew
 
+	fencedRuns atomic.Value // see callctx.Grant
+
 	spare  atomic.Pointer[repeatedRelease]
 	hedges hedgedRenewals // of renewWhenDue
 

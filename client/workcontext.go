@@ -41,7 +41,19 @@ func (c *workContext) Value(key any) any {
 	if key == (callctx.ReleasesKey{}) && len(c.set) > 0 {
 		return c.set[0].releases()
 	}
+	if asked, ok := key.(callctx.GrantKey); ok && len(c.set) > 0 && asked.RaftlockToken == c.set.token() {
+		return c.set[0].forFence()
+	}
 	return c.Context.Value(key)
+}
+
+// forFence asks the client that has made the call, so a wrapper hides nothing.
+func (l *holder) forFence() callctx.Grant {
+	grant := callctx.Grant{Runs: &l.fencedRuns}
+	if host, ok := l.host.(callctx.ServiceHost); ok {
+		grant.Service = host.Service()
+	}
+	return grant
 }
 
 // Holds implements diagnostics.Scope. A piece of work under Bind can be over while its hold goes on.

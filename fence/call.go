@@ -31,6 +31,9 @@ type call struct {
 	token int64
 	due   *time.Time // nil except for Once
 	aside int64      // the due time of the run's row while the work runs
+
+	service    string // see grant
+	hasNotRead bool   // no statement has looked at the name's service before share
 }
 
 // names returns all names of the call. The order is fixed, to prevent deadlocks.
@@ -74,10 +77,12 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		return false, errors.New("fence: the function is nil")
 	}
 	c.aside = -2 - rand.Int64N(math.MaxInt64) // random, because an early commit leaves its row behind
+	grant := grantOf(ctx, c.token)
+	c.service = grant.Service
 	var tx *transaction
 	passes := func(err error) bool {
 		needsAnotherAttempt := err == errTokenGone || err == errScriptRefused || isTransient(err)
-		return needsAnotherAttempt && !errors.Is(err, ErrStale)
+		return needsAnotherAttempt && !isRefusal(err)
 	}
 	err = retry(ctx, passes, func() (err error) {
 		if c.DB, err = c.checkSchema(false, rowsOf(ctx, c.pool)); err == nil {
@@ -85,19 +90,29 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		}
 		return err
 	})
+	runs := c.runLogFor(grant)
 	switch {
 	case err == errRepeat:
+		if runs.add(c) {
+			return false, c.secondCall()
+		}
 		return false, nil
-	case errors.Is(err, ErrStale):
+	case isRefusal(err):
 		return false, err
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return false, fmt.Errorf("fence: begin a transaction for %q: %w (an earlier holder's transaction may still be open; see WithIdleTimeout)", c.name, withContext(ctx, err))
 	case err != nil:
 		return false, fmt.Errorf("fence: begin a transaction for %q: %w", c.name, c.explain(ctx, err))
 	}
+	runs.add(c) // before the commit, for which a parallel call waits
+	defer func() {
+		if !committed {
+			runs.remove(c)
+		}
+	}()
 	err = c.finish(ctx, tx, fn)
 	if err == nil && c.committed != nil {
-		c.committed.add(c.name, c.token)
+		c.committed.add(c.service+c.name, c.token)
 	}
 	return err == nil, err
 }
@@ -115,11 +130,11 @@ func (c call) open(ctx context.Context) (*transaction, error) {
 
 // storeToken commits c.token if it is new, after all transactions with lower tokens have ended.
 func (c call) storeToken(ctx context.Context) error {
-	query, args := c.sql.read, []any{c.name} // this takes no lock. In MySQL, locking a missing row would block its neighbours
+	q := c.readQuery() // this takes no lock. In MySQL, locking a missing row would block its neighbours
 	if c.dialect == PostgreSQL {
-		query, args = c.sql.offer, append(args, c.token)
+		q = c.offerQuery(0)
 	}
-	if stored, err := c.check(c.peek(ctx, query, args...)); err != nil || stored {
+	if stored, err := c.check(c.peek(ctx, q.text, q.args...)); err != nil || stored {
 		return err
 	}
 	level := sql.LevelReadCommitted
@@ -145,7 +160,8 @@ func (c call) raise(ask asker, block bool) error {
 		}
 	}
 	// Another worker of this holder may have been first. Storing again would wait for its work.
-	if stored, err := c.check(ask(c.sql.read, c.name)); err != nil || stored {
+	seen, err := ask.query(c.readQuery())
+	if stored, err := c.check(seen, err); err != nil || stored {
 		return err
 	}
 	if !block {
@@ -155,7 +171,7 @@ func (c call) raise(ask asker, block bool) error {
 			return errBusy
 		}
 	}
-	_, err := ask(c.sql.store, c.name, c.token)
+	_, err = ask.query(c.storeQuery(seen))
 	return err
 }
 
@@ -175,7 +191,7 @@ func (c call) hold(ask asker, s session) (err error) {
 
 // verify is the last step of hold.
 func (c call) verify(ask asker) error {
-	stored, err := c.check(ask(c.sql.share, c.name))
+	stored, err := c.check(ask.query(c.shareQuery()))
 	if err == nil && !stored {
 		return errTokenGone
 	}
@@ -232,8 +248,11 @@ func (c call) restoreRun(ctx context.Context, tx *transaction) error {
 
 // check reports whether greatest, the stored token, is c.token. A higher one is ErrStale.
 func (c call) check(greatest int64, err error) (stored bool, _ error) {
+	if greatest < 0 && c.service != "" { // see serviceStatements
+		return false, c.otherService(-greatest)
+	}
 	if greatest > c.token {
-		return false, &StaleError{Resource: strings.Clone(c.name), Token: c.token, Greatest: greatest}
+		return false, c.stale(greatest)
 	}
 	return greatest == c.token, err
 }

@@ -12,7 +12,8 @@ var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transa
 
 // Check fences a transaction that the caller has begun, for example with sqlx, GORM or a migration
 // tool. Call it first in the transaction, outside any savepoint, and roll back if it fails. It
-// returns [ErrStale] if the database has seen a higher token. It uses no other connection.
+// returns [ErrStale] if the database has seen a higher token, and [ErrOtherService] as [DB.Tx] does.
+// It uses no other connection.
 //
 // After Check has returned nil, no transaction with a lower token for that name commits while tx
 // is open, nor after tx has committed. None with a higher token passes its check before tx has ended.
@@ -25,7 +26,7 @@ var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transa
 // In MySQL and SQLite, Check sets no idle timeout, and all transactions for the name wait for tx.
 // In PostgreSQL, those with the same token wait only until the token has been committed.
 func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) (err error) {
-	c := call{DB: d, name: name, token: token}
+	c := call{DB: d, name: name, token: token, service: grantOf(ctx, token).Service}
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}
@@ -41,16 +42,27 @@ func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) (e
 		if d.dialect == PostgreSQL {
 			return c.checkPostgres(ask)
 		}
-		// A plain read would come with a snapshot from before the wait for the previous holder.
-		store := d.sql.store
-		if d.dialect == MySQL { // only MariaDB can limit the wait without a change to the caller's session
-			store = fmt.Sprintf("/*M!100102 SET STATEMENT %s = %d FOR */ %s", lockWait, s.lockWait(ctx), store)
-		}
-		if _, err := ask(store, c.name, token); err != nil {
-			return err
-		}
-		return c.hold(ask, s)
+		return c.checkByWriting(ask, s, s.lockWait(ctx))
 	}))
+}
+
+// checkByWriting is Check in MySQL and SQLite. A plain read would come with a snapshot from before the wait for the previous holder.
+func (c call) checkByWriting(ask asker, s session, waitSeconds int64) error {
+	enter := c.choose(c.sql.service.enter, 0, c.sql.store, c.name, c.token)
+	if c.dialect == MySQL { // only MariaDB can limit the wait without a change to the caller's session
+		enter.text = fmt.Sprintf("/*M!100102 SET STATEMENT %s = %d FOR */ %s", lockWait, waitSeconds, enter.text)
+	}
+	if _, err := ask.query(enter); err != nil {
+		return err
+	}
+	c.hasNotRead = true
+	if err := c.hold(ask, s); err != errTokenGone {
+		return err
+	}
+	if _, err := ask.query(c.storeQuery(0)); err != nil { // enter has found a token that was reset
+		return err
+	}
+	return c.verify(ask)
 }
 
 // PgxTx is the part of pgx.Tx that [CheckPgx] needs. Commit is never called. It keeps a pool or
@@ -62,7 +74,7 @@ type PgxTx[Row any] interface {
 
 // CheckPgx is [DB.Check] for a pgx.Tx. It is a function because a method cannot have type parameters.
 func CheckPgx[Row interface{ Scan(...any) error }](ctx context.Context, d *DB, tx PgxTx[Row], name string, token int64) (err error) {
-	c := call{DB: d, name: name, token: token}
+	c := call{DB: d, name: name, token: token, service: grantOf(ctx, token).Service}
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}
@@ -84,7 +96,7 @@ func (c call) validateCheck(missing bool) error {
 }
 
 func (c call) checkPostgres(ask asker) error {
-	stored, err := c.check(ask(c.sql.offer, c.name, c.token))
+	stored, err := c.check(ask.query(c.offerQuery(0)))
 	if err != nil {
 		return err
 	}
@@ -103,7 +115,7 @@ func (c call) checkPostgres(ask asker) error {
 }
 
 func (c call) explainCheck(ctx context.Context, err error) error {
-	if err == nil || errors.Is(err, ErrStale) {
+	if err == nil || isRefusal(err) {
 		return err
 	}
 	return fmt.Errorf("fence: check the token for %q: %w", c.name, explainTables(ctx, err))

@@ -23,7 +23,7 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 	case err != nil && ctx.Err() == nil && (isGuardGone(err) || failure == nil && isAborted(err)):
 		return c.endedEarly(ctx, tx, failure, err)
 	case err != nil && c.leftRunBehind(ctx, tx):
-		return partlyCommitted{withContext(ctx, c.describeEnd(failure, err))}
+		return permanent{withContext(ctx, c.describeEnd(failure, err))}
 	case failure != nil:
 		return c.explainTimeout(ctx, tx, failure)
 	case err != nil && ctx.Err() == nil && !isConflict(err): // drivers report a busy connection as a broken one
@@ -40,7 +40,7 @@ func (c call) finish(ctx context.Context, tx *transaction, fn work) error {
 func (c call) endedEarly(ctx context.Context, tx *transaction, failure, unguard error) error {
 	err := c.describeEnd(failure, unguard)
 	if c.due != nil && c.mayHaveCommitted(ctx, tx, unguard) {
-		return partlyCommitted{err}
+		return permanent{err} // each retry would commit the same part again
 	}
 	return err
 }
@@ -98,12 +98,6 @@ func (c call) countCommittedAside(ctx context.Context) (left int64, _ error) {
 	}
 	return left, err
 }
-
-// partlyCommitted makes package schedule give up on the due time. Each retry would commit the same part again.
-type partlyCommitted struct{ error }
-
-func (e partlyCommitted) Unwrap() error    { return e.error }
-func (partlyCommitted) RaftlockPermanent() {}
 
 func (c call) commit(ctx context.Context, tx *transaction) error {
 	if err := ctx.Err(); err != nil {

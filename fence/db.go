@@ -37,13 +37,14 @@ type DB struct {
 	refusesScripts *atomic.Bool                // see runScript
 	checked        *atomic.Pointer[statements] // see checkSchema
 	committed      *recentTokens               // nil unless openWithoutOffer needs it
+	runs           *runLog                     // for callers that do not pass their holder's context
 }
 
 // NewDB returns a DB that uses the connections of db. It does not contact the database.
 // If an argument is invalid, every method returns an error that says so.
 func NewDB(db *sql.DB, dialect Dialect, opts ...Option) *DB {
 	d := &DB{pool: db, dialect: dialect, options: options{table: defaultTable, idle: defaultIdleTimeout}}
-	d.waiters, d.variables = newWaiters(), new(atomic.Pointer[[]string])
+	d.waiters, d.variables, d.runs = newWaiters(), new(atomic.Pointer[[]string]), new(runLog)
 	d.refusesScripts, d.checked = new(atomic.Bool), new(atomic.Pointer[statements])
 	for _, opt := range opts {
 		opt(&d.options)
@@ -69,7 +70,7 @@ func Schema(dialect Dialect, opts ...Option) (string, error) {
 
 // CreateTable creates the table of tokens and the table of [DB.Once], unless they exist.
 // Several processes may call it at the same time. If both tables exist, it needs no right to create any.
-// In PostgreSQL, a new table is closed to the roles anon, anonymous and web_anon, whatever the default privileges.
+// In PostgreSQL, a new table is closed to the roles anon, anonymous, web_anon and authenticated, whatever the default privileges.
 func (d *DB) CreateTable(ctx context.Context) error {
 	if d.invalid != nil {
 		return d.invalid
@@ -115,6 +116,9 @@ func (d *DB) And(names ...string) *DB {
 // seen a higher token, Tx returns [ErrStale] without calling fn. [SingleCommit] weakens the
 // first guarantee, for a transaction that does not commit.
 //
+// Pass the holder's context, or one that is derived from it. If the name is in use by a service with
+// another arbiter, Tx then returns [ErrOtherService], and stores nothing.
+//
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
 // or if fn returns an error, which Tx then returns. If the commit gets no answer, the error
 // matches [ErrOutcomeUnknown].
@@ -137,7 +141,8 @@ func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.T
 // Due times may come in any order, and must lie between 1970 and 2262.
 //
 // ran reports whether this call has committed. It is false with any error, even though the commit may
-// have taken effect after [ErrOutcomeUnknown]. It is safe to call Once again, except after [ErrTxEnded].
+// have taken effect after [ErrOutcomeUnknown]. After an error it is safe to call Once again, except after
+// [ErrTxEnded]. After a success, another call with the same name, token and due time returns [ErrSecondCall].
 func (d *DB) Once(ctx context.Context, name string, token int64, due time.Time, fn func(tx *sql.Tx) error) (ran bool, err error) {
 	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onTx(fn))
 }

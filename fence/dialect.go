@@ -57,6 +57,7 @@ type statements struct {
 	guard   string // creates an object that ends with the transaction
 	unguard string // removes it, and fails with isGuardGone if it has ended
 
+	service  serviceStatements
 	postgres *postgres // builds the statements for several names; nil in the other dialects
 }
 
@@ -72,14 +73,18 @@ func quoteTables(table, quote string) (tokens, runs string) {
 	return table + quote, table + runsSuffix + quote
 }
 
+// MySQL's ways not to wait for a lock, where the server has them.
+const (
+	noWait      = ` /*!80001 NOWAIT */ /*M!100300 NOWAIT */`
+	hasNoWait   = `0 /*!80001 + 1 */ /*M!100300 + 1 */`
+	withoutWait = `/*M!100300 SET STATEMENT innodb_lock_wait_timeout = 0 FOR */ `
+)
+
 // mysqlStatements queues on a row with an impossible due time, because MySQL's advisory locks outlive a transaction.
 func mysqlStatements(table string) statements {
 	tokens, runs := quoteTables(table, "`")
-	try := `SELECT count(*) + 1 FROM ` + tokens + ` WHERE name = ? FOR UPDATE /*!80001 NOWAIT */ /*M!100300 NOWAIT */`
-	const (
-		hasNoWait = `0 /*!80001 + 1 */ /*M!100300 + 1 */`
-		orRaise   = ` ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))`
-	)
+	try := `SELECT count(*) + 1 FROM ` + tokens + ` WHERE name = ? FOR UPDATE` + noWait
+	const orRaise = ` ON DUPLICATE KEY UPDATE token = GREATEST(token, VALUES(token))`
 	return statements{
 		schema: []string{
 			`CREATE TABLE IF NOT EXISTS ` + tokens + ` (name VARBINARY(256) PRIMARY KEY, token BIGINT NOT NULL) ENGINE = InnoDB`,
@@ -91,7 +96,7 @@ func mysqlStatements(table string) statements {
 		queue:  `INSERT INTO ` + runs + ` (name, due) VALUES (?, -1) ON DUPLICATE KEY UPDATE due = due`,
 		store:  `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?)` + orRaise,
 		try:    try,
-		first:  `/*M!100300 SET STATEMENT innodb_lock_wait_timeout = 0 FOR */ INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?)`,
+		first:  withoutWait + `INSERT INTO ` + tokens + ` (name, token) VALUES (?, ?)`,
 		offer:  `INSERT INTO ` + tokens + ` (name, token) SELECT ?, ? FROM (` + try + `) AS locked WHERE ` + hasNoWait + orRaise,
 		// Galera replicates no locks, and no update that changes nothing. Negating the token twice
 		// makes the transaction conflict with a new token on any node.
@@ -102,6 +107,33 @@ func mysqlStatements(table string) statements {
 		count:   `SELECT count(*) FROM ` + runs + ` WHERE name = ? AND due = ?`,
 		guard:   savepoint,
 		unguard: `RELEASE ` + savepoint,
+		service: mysqlServiceStatements(tokens),
+	}
+}
+
+// mysqlServiceStatements lock the service's row only by writing it, because the lock of a missing row is a gap that
+// other names share. They store only over the token that was read, so the service is still the one that was read.
+func mysqlServiceStatements(tokens string) serviceStatements {
+	read := func(lock string) string {
+		return `SELECT ` + signedToken(tokens, `{row}`, `{service}`, lock) + ` FROM ` + tokens + ` t WHERE t.name = {name} AND connection_id() IS NOT NULL` + lock
+	}
+	replace := func(wait, condition string) string {
+		return `INSERT INTO ` + tokens + ` (name, token)` +
+			` SELECT IF(is_row, CAST({row} AS BINARY), CAST({name} AS BINARY)), IF(is_row, CAST({service} AS SIGNED), CAST({token} AS SIGNED))` +
+			` FROM (SELECT COALESCE(max(token), 0) AS found FROM ` + tokens + ` WHERE name = {name} FOR UPDATE` + wait + `) AS locked,` +
+			` (SELECT 0 AS is_row UNION ALL SELECT 1) AS pair WHERE found = {seen}` + condition +
+			` ON DUPLICATE KEY UPDATE token = IF(VALUES(token) < 0, VALUES(token), GREATEST(token, VALUES(token)))`
+	}
+	insert := `INSERT INTO ` + tokens + ` (name, token) VALUES ({name}, {token}), ({row}, {service})`
+	return serviceStatements{
+		read:  newTemplate(MySQL, read("")),
+		offer: newTemplate(MySQL, replace(noWait, ` AND `+hasNoWait)),
+		first: newTemplate(MySQL, withoutWait+insert),
+		store: newTemplate(MySQL, replace("", "")),
+		// One row cannot depend on the other. So this keeps any service, and leaves a token that was reset to store.
+		enter: newTemplate(MySQL, insert+` ON DUPLICATE KEY UPDATE token = IF(VALUES(token) < 0,`+
+			` IF(token = 0, VALUES(token), token), IF(token = 0, 0, GREATEST(token, VALUES(token))))`),
+		share: newTemplate(MySQL, read(` LOCK IN SHARE MODE`)),
 	}
 }
 
@@ -126,7 +158,16 @@ func sqliteStatements(table string) statements {
 		count:   `SELECT count(*) FROM ` + runs + ` WHERE name = ? AND due = ?`,
 		guard:   savepoint,
 		unguard: `RELEASE ` + savepoint,
+		service: sqliteServiceStatements(tokens),
 	}
+}
+
+func sqliteServiceStatements(tokens string) serviceStatements {
+	signed := `SELECT ` + signedToken(tokens, `{row}`, `{service}`, "") + ` FROM ` + tokens + ` t WHERE t.name = {name} AND sqlite_version() IS NOT NULL`
+	read := newTemplate(SQLite, signed)
+	store := newTemplate(SQLite, `INSERT INTO `+tokens+` (name, token) SELECT * FROM (VALUES ({name}, {token}), ({row}, {service}))`+
+		` WHERE coalesce((`+signed+`), 0) BETWEEN 0 AND {token} - 1 ON CONFLICT (name) DO UPDATE SET token = excluded.token`)
+	return serviceStatements{read: read, store: store, enter: store, share: read}
 }
 
 func roundUp(d, unit time.Duration) int64 { return int64((d + unit - 1) / unit) }

@@ -94,8 +94,29 @@
 //     run has the current second as its due time.
 //   - If `raftlock job run --due` names a time that has committed, the run succeeds without calling your
 //     function. To redo it, delete its row first.
-//   - If one run calls Once twice with the same name, the second call is skipped. Give each step its own name,
-//     and keep checking the lock's: `fenced.And("shop/report").Once(ctx, "shop/report/totals", …)`.
+//   - If one run calls Once twice with the same name and due time, as in a loop, the second call returns
+//     [ErrSecondCall], and the job gives up on that due time. Give each step its own name, and keep checking
+//     the lock's: `fenced.And("shop/report").Once(ctx, "shop/report/totals", …)`. A call that has failed does
+//     not count, so you may retry it.
+//   - Outside a job, a run is one grant of a lock. The function of client.Lead, of an election or of
+//     group.Spread is no run: with its context, it may call Once for the same due time as often as it likes.
+//
+// # Two services
+//
+// The tokens of two clusters cannot be compared. So a name belongs to the service that has stored its token, and
+// any other gets [ErrOtherService]. That call stores neither a token nor a run. A service is known by the name
+// of its arbiter, which all its instances share, also if its cluster splits. The check takes no further round trip.
+//
+// The name comes with the holder's context, also through a wrapped client. These callers have none, so they are
+// neither refused nor protected, and leave a name with the service that it has:
+//
+//   - remote clients, and instances without an arbiter, or with a store that tells no name;
+//   - calls whose context is not derived from the holder's. After client.Hold, pass Held.Context or Held.Bind.
+//
+// A name that only such callers have used goes to the first service that stores a new token. To give all names
+// to another service, as after a change of the arbiter's name, stop all holders, and run
+// `UPDATE raftlock_fences SET token = 0`. In MySQL, [DB.Check] finds the other service only after it has
+// written its token in your transaction, so roll back, as after each error of Check.
 //
 // # ent and pgx
 //
@@ -282,13 +303,15 @@
 //
 // In MySQL, give WithTable a schema if your function runs USE. Your service needs only SELECT, INSERT and
 // UPDATE on both tables, even if it calls CreateTable. The clean-ups below also need DELETE. In PostgreSQL,
-// CreateTable and the script revoke what default privileges grant on a new table to anon, anonymous and
-// web_anon. If an HTTP API exposes the schema, also revoke the grants to authenticated, unless your fenced
-// transactions run as that role. There are two tables:
+// CreateTable and the script revoke what default privileges grant on a new table to anon, anonymous,
+// web_anon and authenticated, as which an HTTP API runs its visitors' requests. If you call Check in a
+// transaction that runs as one of those, call it before you set that role. There are two tables:
 //
 //   - raftlock_fences has the highest token of each name. Names have up to 256 bytes, and differ by case and by
 //     trailing spaces. You may delete a row when every process that has held this lock has exited, or when the
-//     data that it protects is gone for good. Without the row, any token is accepted.
+//     data that it protects is gone for good. Without the row, any token is accepted. A name's service is in a
+//     second row, with a negative token. That row's name is raftlock:service: and the first 32 hexadecimal digits
+//     of the name's SHA-256. If you delete it, the next token stores it again.
 //   - The table with the suffix _runs has each name and due time that Once has committed, in nanoseconds since
 //     1970. You may delete a row when that due time can no longer be retried, caught up or run manually.
 //     Without the row, it can commit again.
@@ -312,14 +335,15 @@
 //	}
 //	return tx.Commit()
 //
-// The token table only grows, by about 200 bytes for each name. To shrink it, take any lock and note its token.
+// The token table only grows, by about 200 bytes for each name, and as much for its service. To shrink it, take any lock and note its token.
 // Then restart all processes that take locks, so that none has a lower one. Select the names with a lower
 // token, and run `DELETE FROM raftlock_fences WHERE name = $1 AND token < $2` for each.
 //
 // # Errors
 //
 // A [DB] returns your function's error, the driver's, fence.ErrInvalidToken for a token that is not positive,
-// or one of [ErrStale], [ErrOutcomeUnknown] and [ErrTxEnded]. The last two also match their cause.
+// or one of [ErrStale], [ErrOtherService], [ErrSecondCall], [ErrOutcomeUnknown] and [ErrTxEnded]. The last two
+// also match their cause.
 // fence.ErrOutcomeUnknown is not the error of package client with this name, and Once is safe to repeat after
 // it.
 //

@@ -3,6 +3,7 @@ package fence
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -31,6 +32,52 @@ var ErrTxEnded = errors.New("fence: the transaction ended early")
 // effect, for example because the connection broke or the context ended during it. The error also
 // matches that cause. [DB.Once] is safe to repeat. Repeat Tx only if its function is idempotent.
 var ErrOutcomeUnknown = errors.New("fence: the outcome of the commit is unknown")
+
+// ErrSecondCall is returned by [DB.Once] if an earlier call of the same run has had that name and due time,
+// as in a loop. The function was not called. Give each step its own name, or do all steps in one call. If a job
+// returns this error, package schedule gives up on that due time, because each retry would fail in the same way.
+var ErrSecondCall = errors.New("fence: second call of Once in one run")
+
+// ErrOtherService is returned by a [DB] if the name's token was stored by a service whose arbiter has another name.
+// The operation was not performed, and a retry fails too. If the stored token is higher, the error also matches [ErrStale].
+var ErrOtherService = errors.New("fence: the name belongs to another service")
+
+// isRefusal reports whether err is the answer to a token, which explains itself.
+func isRefusal(err error) bool { return errors.Is(err, ErrStale) || errors.Is(err, ErrOtherService) }
+
+func (c call) secondCall() error {
+	return permanent{fmt.Errorf("%w for %q and the due time %s, so its function was not called; do all steps in one call,"+
+		" or give each its own name, as in fenced.And(lock).Once(ctx, lock+\"/\"+step, …)", ErrSecondCall, c.name, c.due.Format(time.RFC3339))}
+}
+
+// otherService is the refusal of a name whose stored token is that of another service.
+func (c call) otherService(stored int64) error {
+	err := fmt.Errorf("%w: the token of %q was stored under an arbiter's name other than %q; give each service its own lock names,"+
+		" or its own table with fence.WithTable; if this service has changed its arbiter's name, or the data is a copy,"+
+		" stop all holders, and run: UPDATE %s SET token = 0", ErrOtherService, c.name, c.service, c.table)
+	if stored > c.token {
+		return alsoStale{err, c.stale(stored)}
+	}
+	return err
+}
+
+func (c call) stale(stored int64) error {
+	return &StaleError{Resource: strings.Clone(c.name), Token: c.token, Greatest: stored}
+}
+
+// alsoStale has only the text of its first error, which knows the cause.
+type alsoStale struct {
+	error
+	stale error
+}
+
+func (e alsoStale) Unwrap() []error { return []error{e.error, e.stale} }
+
+// permanent makes package schedule give up on the due time.
+type permanent struct{ error }
+
+func (e permanent) Unwrap() error    { return e.error }
+func (permanent) RaftlockPermanent() {}
 
 // The first tokens of two clusters differ by the microseconds between their starts.
 const (

@@ -51,6 +51,10 @@ func (p *postgres) queueKey(name string) string {
 	return `hashtextextended(` + name + `, -` + p.oid + `)`
 }
 
+func (p *postgres) shareLock(name string) string {
+	return `pg_advisory_xact_lock_shared(` + p.tokenKey(name) + `)`
+}
+
 // tryLocks is true if it has taken both locks. It does not wait.
 func (p *postgres) tryLocks(name string) string {
 	return `pg_try_advisory_xact_lock(` + p.queueKey(name) + `) AND pg_try_advisory_xact_lock(` + p.tokenKey(name) + `)`
@@ -58,12 +62,9 @@ func (p *postgres) tryLocks(name string) string {
 
 // statements each return a row if CheckPgx uses them, because pgx has its own error for none.
 func (p *postgres) statements() statements {
-	const name = `$1::text`
+	const name, token = `$1::text`, `$2::bigint`
 	turn := func(lock string) string { return `WITH turn AS (SELECT ` + p.limits + `, ` + lock + ` AS locked)` }
-	shareLock := `pg_advisory_xact_lock_shared(` + p.tokenKey(name) + `)`
 	stored := `COALESCE((SELECT token FROM ` + p.tokens + ` WHERE name = $1), 0)`
-	insert := `INSERT INTO ` + p.tokens + ` AS f (name, token) SELECT $1::text, $2::bigint`
-	const orRaise = ` ON CONFLICT (name) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token`
 	return statements{
 		schema: []string{
 			createClosed(p.tokens, `(name TEXT COLLATE "C" PRIMARY KEY, token BIGINT NOT NULL)`),
@@ -72,15 +73,11 @@ func (p *postgres) statements() statements {
 		probe:  `SELECT pg_backend_pid()`,
 		noRuns: `SELECT due FROM ` + p.runs + ` WHERE name = ''`,
 		read:   `SELECT ` + stored + ` WHERE pg_backend_pid() IS NOT NULL`,
-		offer: `WITH seen AS (SELECT ` + stored + ` AS token),` +
-			` raised AS (` + insert + ` FROM seen WHERE CASE WHEN token < $2 AND ` + postgresFreshSnapshots + ` THEN ` + p.tryLocks(name) + ` END` + orRaise + `),` +
-			` stored AS (SELECT COALESCE((SELECT token FROM raised), token) AS token FROM seen),` +
-			` turn AS (SELECT token, ` + p.limits + `, CASE WHEN token = $2 THEN ` + shareLock + ` END FROM stored)` +
-			` SELECT token FROM turn`,
-		queue: turn(`pg_advisory_xact_lock(`+p.queueKey(name)+`)`) + ` SELECT 1 FROM turn`,
-		try:   turn(p.tryLocks(name)) + ` SELECT locked::int FROM turn`,
-		store: insert + ` FROM pg_advisory_xact_lock(` + p.tokenKey(name) + `)` + orRaise,
-		lock:  turn(shareLock) + ` SELECT 1 FROM turn`,
+		offer:  p.offer(name, token, stored, orRaise, ""),
+		queue:  turn(`pg_advisory_xact_lock(`+p.queueKey(name)+`)`) + ` SELECT 1 FROM turn`,
+		try:    turn(p.tryLocks(name)) + ` SELECT locked::int FROM turn`,
+		store:  p.store(name, token),
+		lock:   turn(p.shareLock(name)) + ` SELECT 1 FROM turn`,
 		// Above READ COMMITTED, the snapshot is older than the lock. If the row has changed since, the INSERT fails with 40001.
 		share: `WITH missing AS (INSERT INTO ` + p.tokens + ` (name, token) VALUES ($1, 0) ON CONFLICT DO NOTHING RETURNING token)` +
 			` SELECT COALESCE((SELECT token FROM missing), ` + stored + `)`,
@@ -88,8 +85,54 @@ func (p *postgres) statements() statements {
 		// A commit runs the query of an open WITH HOLD cursor. This one fails, so an early commit rolls back.
 		guard:    `DECLARE raftlock_fence NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('fence: the function must not commit')`,
 		unguard:  `CLOSE raftlock_fence`,
+		service:  p.serviceStatements(),
 		postgres: p,
 	}
+}
+
+// serviceStatements rely on the queue's lock, which all take who store a token. But offer has its snapshot from before
+// that lock. So it stores only over the token that it has read, and the service is still the one that it has read.
+func (p *postgres) serviceStatements() serviceStatements {
+	const name, token, row, service = `{name}::text`, `{token}::bigint`, `{row}::text`, `{service}::bigint`
+	const ifUnchanged = ` ON CONFLICT (name) DO UPDATE SET token = excluded.token WHERE f.token = (SELECT token FROM seen) RETURNING token`
+	stored, claimed := p.signed(name, row, service), ` claimed AS (`+p.claim(row, service, 1)+`)`
+	return serviceStatements{
+		read:  newTemplate(PostgreSQL, `SELECT `+stored+` WHERE pg_backend_pid() IS NOT NULL`),
+		offer: newTemplate(PostgreSQL, p.offer(name, token, stored, ifUnchanged, claimed+`,`)),
+		store: newTemplate(PostgreSQL, `WITH raised AS (`+p.store(name, token)+`),`+claimed+` SELECT token FROM raised`),
+	}
+}
+
+const orRaise = ` ON CONFLICT (name) DO UPDATE SET token = GREATEST(f.token, excluded.token) RETURNING token`
+
+func (p *postgres) insert(name, token string) string {
+	return `INSERT INTO ` + p.tokens + ` AS f (name, token) SELECT ` + name + `, ` + token
+}
+
+func (p *postgres) store(name, token string) string {
+	return p.insert(name, token) + ` FROM pg_advisory_xact_lock(` + p.tokenKey(name) + `)` + orRaise
+}
+
+// offer takes the expression for the stored token, the end of its INSERT, and further queries for its WITH.
+func (p *postgres) offer(name, token, stored, onConflict, more string) string {
+	isNew := `token >= 0 AND token < ` + token + ` AND ` + postgresFreshSnapshots
+	return `WITH seen AS (SELECT ` + stored + ` AS token),` +
+		` raised AS (` + p.insert(name, token) + ` FROM seen WHERE CASE WHEN ` + isNew + ` THEN ` + p.tryLocks(name) + ` END` + onConflict + `),` + more +
+		` stored AS (SELECT COALESCE((SELECT token FROM raised), token) AS token FROM seen),` +
+		` turn AS (SELECT token, ` + p.limits + `, CASE WHEN token = ` + token + ` THEN ` + p.shareLock(name) + ` END FROM stored)` +
+		` SELECT token FROM turn`
+}
+
+// signed is the stored token, as serviceStatements return it.
+func (p *postgres) signed(name, row, service string) string {
+	return `COALESCE((SELECT ` + signedToken(p.tokens, row, service, "") + ` FROM ` + p.tokens + ` t WHERE t.name = ` + name + `), 0)`
+}
+
+// claim writes the service's row if the query "raised" has stored so many tokens. It does not lock a row that is right already.
+func (p *postgres) claim(row, service string, raised int) string {
+	return p.insert(row, service) + ` WHERE (SELECT count(*) FROM raised) = ` + strconv.Itoa(raised) +
+		` AND NOT EXISTS (SELECT FROM ` + p.tokens + ` WHERE name = ` + row + ` AND token = ` + service + `)` +
+		` ON CONFLICT (name) DO UPDATE SET token = excluded.token`
 }
 
 // A script is several statements that PostgreSQL runs in one round trip. Its only result is the number of
@@ -137,18 +180,29 @@ func (c call) nameArguments() (placeholders []string, args []any) {
 func (c call) claimPostgres(ctx context.Context, tx *transaction) (succeeded bool, _ error) {
 	p := c.sql.postgres
 	names, args := c.nameArguments()
-	bind := func(value int64) string {
+	bind := func(value any, kind string) string {
 		args = append(args, value)
-		return fmt.Sprintf("$%d::bigint", len(args))
+		return fmt.Sprintf("$%d::%s", len(args), kind)
 	}
-	token, rows, want := bind(c.token), make([]string, len(names)), int64(len(names))
+	token, rows, want := bind(c.token, "bigint"), make([]string, len(names)), int64(len(names))
+	var claims, isUnchanged string
 	for i, name := range names {
-		rows[i] = `SELECT ` + name + `, ` + token + ` WHERE CASE WHEN ` + postgresFreshSnapshots + ` AND ` + p.limits + ` THEN ` + p.tryLocks(name) + ` END`
+		mayStore := postgresFreshSnapshots + ` AND ` + p.limits
+		if c.service != "" { // as in offer
+			row, service := bind(serviceRow(c.names()[i]), "text"), bind(serviceID(c.service), "bigint")
+			mayStore += ` AND ` + p.signed(name, row, service) + ` >= 0`
+			claims += fmt.Sprintf(`, claimed_%d AS (%s)`, i, p.claim(row, service, len(names)))
+			isUnchanged = ` AND f.token = (SELECT token FROM ` + p.tokens + ` WHERE name = f.name)`
+		}
+		rows[i] = `SELECT ` + name + `, ` + token + ` WHERE CASE WHEN ` + mayStore + ` THEN ` + p.tryLocks(name) + ` END`
 	}
 	text := `INSERT INTO ` + p.tokens + ` AS f (name, token) ` + strings.Join(rows, ` UNION ALL `) +
-		` ON CONFLICT (name) DO UPDATE SET token = excluded.token WHERE f.token < excluded.token`
-	if c.due != nil {
-		text, want = `WITH raised AS (`+text+` RETURNING 1) `+c.recordIf(names, bind(c.due.UnixNano()), `FROM raised`), 1
+		` ON CONFLICT (name) DO UPDATE SET token = excluded.token WHERE f.token < excluded.token` + isUnchanged
+	switch with := `WITH raised AS (` + text + ` RETURNING 1)` + claims; {
+	case c.due != nil:
+		text, want = with+` `+c.recordIf(names, bind(c.due.UnixNano(), "bigint"), `FROM raised`), 1
+	case claims != "":
+		text = with + ` SELECT FROM raised`
 	}
 	if got, err := affected(tx.ExecContext(ctx, text, args...)); err != nil || got != want {
 		return false, err
@@ -166,7 +220,7 @@ func (c call) admitPostgres(ctx context.Context, tx *transaction) (succeeded boo
 	locks := make([]string, len(names))
 	for i, name := range names {
 		setting := fmt.Sprintf(`'raftlock.name_%d'`, i)
-		locks[i] = `pg_advisory_xact_lock_shared(` + p.tokenKey(`set_config(`+setting+`, `+name+`, true)`) + `)`
+		locks[i] = p.shareLock(`set_config(` + setting + `, ` + name + `, true)`)
 		names[i] = `current_setting(` + setting + `)`
 	}
 	if _, err := tx.ExecContext(ctx, `SELECT `+p.limits+`, `+strings.Join(locks, `, `), args...); err != nil {

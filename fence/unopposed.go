@@ -23,7 +23,7 @@ func (c call) openUnopposed(ctx context.Context) (*transaction, error) {
 func (c call) openWithoutOffer(ctx context.Context) (*transaction, error) {
 	var first func(context.Context, *transaction) (bool, error)
 	switch {
-	case c.committed.has(c.name, c.token):
+	case c.committed.has(c.service+c.name, c.token):
 		first = c.admitPostgres
 	case c.isolation < sql.LevelRepeatableRead:
 		first = c.claimPostgres
@@ -39,15 +39,17 @@ func (c call) openWithoutOffer(ctx context.Context) (*transaction, error) {
 
 // openOnOneConnection reads MySQL's session only once.
 func (c call) openOnOneConnection(ctx context.Context) (*transaction, error) {
-	names := c.names()
-	tx, greatest, err := c.connect(ctx, c.sql.read, names[0])
+	first := c
+	first.name = c.names()[0]
+	read := first.readQuery()
+	tx, greatest, err := c.connect(ctx, read.text, read.args...)
 	if err != nil {
 		return nil, err
 	}
-	var inside []call // whose token the work's transaction stores
+	var inside []query // the offers that the work's transaction makes
 	err = c.eachName(func(c call) (err error) {
-		if c.name != names[0] {
-			greatest, err = askOn(ctx, tx.conn)(c.sql.read, c.name)
+		if c.name != first.name {
+			greatest, err = askOn(ctx, tx.conn).query(c.readQuery())
 		}
 		if stored, err := c.check(greatest, err); err != nil || stored {
 			return err
@@ -57,18 +59,18 @@ func (c call) openOnOneConnection(ctx context.Context) (*transaction, error) {
 		case c.dialect == MySQL && greatest == 0:
 			return c.insertFirst(ctx, tx.conn)
 		case c.singleCommit && !onlyLocalLocks:
-			inside = append(inside, c)
+			inside = append(inside, c.offerQuery(greatest))
 			return nil
 		}
-		return c.offer(ctx, tx.conn)
+		return c.offer(ctx, tx.conn, c.offerQuery(greatest))
 	})
 	if err != nil {
 		tx.close()
 		return nil, err
 	}
 	return c.beginOn(ctx, tx, c.isolation, func(tx *transaction) error {
-		for _, c := range inside {
-			if err := c.offer(ctx, tx); err != nil {
+		for _, offer := range inside {
+			if err := c.offer(ctx, tx, offer); err != nil {
 				return err
 			}
 		}
@@ -84,7 +86,8 @@ func (c call) openOnOneConnection(ctx context.Context) (*transaction, error) {
 // that other new names share, so their inserts would deadlock. store would wait for the work of another
 // caller who has been first. This waits only for one whose Check has inserted the row, and not yet committed.
 func (c call) insertFirst(ctx context.Context, r runner) error {
-	_, err := r.ExecContext(ctx, c.sql.first, c.name, c.token)
+	first := c.firstQuery()
+	_, err := r.ExecContext(ctx, first.text, first.args...)
 	if err != nil && (isDuplicate(err) || isLocked(err) || isConflict(err)) {
 		return errBusy
 	}
@@ -92,12 +95,11 @@ func (c call) insertFirst(ctx context.Context, r runner) error {
 }
 
 // offer stores a new token in MySQL or SQLite.
-func (c call) offer(ctx context.Context, r runner) error {
-	if c.dialect == SQLite { // any transaction waits for the one that is open
-		_, err := r.ExecContext(ctx, c.sql.store, c.name, c.token)
+func (c call) offer(ctx context.Context, r runner, offer query) error {
+	rows, err := affected(r.ExecContext(ctx, offer.text, offer.args...))
+	if c.dialect == SQLite {
 		return err
 	}
-	rows, err := affected(r.ExecContext(ctx, c.sql.offer, c.name, c.token, c.name))
 	if err != nil && (isLocked(err) || isConflict(err)) {
 		return errBusy
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
 
@@ -163,7 +164,7 @@ func (s *spreader) attempt(ctx context.Context, r *run) {
 	err := client.Do(ctx, s.client, grouprecord.ItemLock(s.group, r.item), func(held context.Context, token int64) error {
 		granted = true
 		s.backOff(held, r)
-		s.runWork(held, r, token)
+		s.runWork(callctx.Lasting(held, token), r, token)
 		return nil
 	}, opts...)
 	switch {

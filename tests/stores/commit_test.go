@@ -245,7 +245,7 @@ func checkOpenRows(t *testing.T, s *shop) {
 func checkCleanUpInsideOnce(t *testing.T, s *shop) {
 	_, err := s.Once(s.ctx, "a", 1, monday, execute("DELETE FROM raftlock_fences_runs WHERE due < 1000"))
 	must(t, err)
-	s.wantOnce("a", 1, monday, false)
+	s.wantOnce("a", 2, monday, false)
 	s.wantOnce("b", 1, monday, true)
 	s.wantRows("raftlock_fences_runs WHERE due <> -1", 2)
 }

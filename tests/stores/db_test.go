@@ -35,6 +35,10 @@ var checks = []struct {
 	{"new names", checkNewNames, true},
 	{"once", checkOnce, true},
 	{"once in parallel", checkOnceInParallel, true},
+	{"second service", checkSecondService, true},
+	{"new owner", checkNewOwner, false},
+	{"services race", checkServicesRace, false},
+	{"service of version 1", checkServiceOfVersion1, false},
 	{"check", checkCheck, true},
 	{"check waits", checkCheckWaits, true},
 	{"no multixacts", checkNoMultixacts, true},
@@ -84,12 +88,12 @@ func TestDB(t *testing.T) {
 	t.Run("PostgreSQL", func(t *testing.T) {
 		t.Parallel()
 		source := startPostgreSQL(t)
-		runChecks(t, database{dialect: fence.PostgreSQL, driver: "pgx", source: source}, levels...)
+		runChecks(t, database{dialect: fence.PostgreSQL, driver: "pgx", source: source, service: "shop"}, levels...)
 		t.Run("pq, serializable by default", func(t *testing.T) {
 			runChecks(t, database{dialect: fence.PostgreSQL, driver: "postgres", source: source + " default_transaction_isolation=serializable"})
 		})
 		t.Run("bun", func(t *testing.T) {
-			database{dialect: fence.PostgreSQL, driver: "pg", source: bunURL(t, source)}.inBothModes(t, func(t *testing.T, d database) {
+			database{dialect: fence.PostgreSQL, driver: "pg", source: bunURL(t, source), service: "shop"}.inBothModes(t, func(t *testing.T, d database) {
 				for name, check := range map[string]func(*testing.T, *shop){
 					"outcomes": checkEveryOutcomeFences, "once": checkOnce, "ended early": checkEndedEarly, "ignored failure": checkIgnoredFailure,
 					"refused commit": checkRefusedCommit, "check": checkCheck, "check waits": checkCheckWaits, "names": checkNames, "create table": checkCreateTable,
@@ -102,7 +106,7 @@ func TestDB(t *testing.T) {
 	t.Run("MariaDB", func(t *testing.T) {
 		t.Parallel()
 		source := startMariaDB(t)
-		runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source}, levels...)
+		runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source, service: "shop"}, levels...)
 		t.Run("found rows, serializable by default", func(t *testing.T) {
 			runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source + "?clientFoundRows=true&interpolateParams=true&tx_isolation='SERIALIZABLE'"})
 		})
@@ -110,7 +114,7 @@ func TestDB(t *testing.T) {
 	t.Run("MySQL", func(t *testing.T) {
 		t.Parallel()
 		source := startMySQL(t)
-		runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source}, levels...)
+		runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source, service: "shop"}, levels...)
 		t.Run("found rows, serializable by default", func(t *testing.T) {
 			runChecks(t, database{dialect: fence.MySQL, driver: "mysql", source: source + "?clientFoundRows=true&interpolateParams=true&transaction_isolation='SERIALIZABLE'"})
 		})
@@ -263,7 +267,7 @@ func checkSeveralNames(t *testing.T, s *shop) {
 	must(t, err)
 	for _, name := range names {
 		wantErr(t, s.Tx(s.ctx, name, realToken-1, s.never), fence.ErrStale)
-		s.wantOnce(name, realToken, monday, name != "b")
+		s.wantOnce(name, realToken+1, monday, name != "b")
 	}
 	must(t, s.Tx(s.ctx, "d", 1, nothing)) // And has not changed s
 }
@@ -334,30 +338,15 @@ func checkOnce(t *testing.T, s *shop) {
 		t.Errorf("a failed run: %v, %v", ran, err)
 	}
 	s.wantOnce("a", 1, monday, true)
-	s.wantOnce("a", 1, monday, false)
+	_, err := s.Once(s.ctx, "a", 1, monday, s.never)
+	wantErr(t, err, fence.ErrSecondCall)
 	s.wantOnce("a", 2, monday.In(time.FixedZone("", 3600)), false)
-	_, err := s.Once(s.ctx, "a", 1, monday.Add(time.Hour), s.never)
+	_, err = s.Once(s.ctx, "a", 1, monday.Add(time.Hour), s.never)
 	wantErr(t, err, fence.ErrStale) // a skipped run fences too
 	s.wantOnce("a", 2, monday.Add(1), true)
 	s.wantOnce("a", 2, time.Unix(0, 0), true)
 	s.wantOnce("b", 1, monday, true)
 	s.wantRows("orders", 4)
-}
-
-func checkOnceInParallel(t *testing.T, s *shop) {
-	var calls atomic.Int64
-	inParallel(func(int) {
-		_, err := s.Once(s.ctx, "a", 1, monday, func(tx *sql.Tx) error {
-			if time.Sleep(10 * time.Millisecond); calls.Add(1) < 3 {
-				return orderAndFail(tx)
-			}
-			return order(1)(tx)
-		})
-		if err != nil {
-			wantErr(t, err, errWork)
-		}
-	})
-	s.wantRows("orders", 1)
 }
 
 func checkFrozenHolder(t *testing.T, s *shop) {
@@ -436,8 +425,8 @@ func checkRaw(t *testing.T, s *shop) {
 	wantErr(t, s.RawTx(s.ctx, "a", 2, fail), driver.ErrBadConn)
 	wantErr(t, recovered(func() error { return s.RawTx(s.ctx, "a", 2, func(conn any) error { panic(fail(conn)) }) }), driver.ErrBadConn)
 	wantErr(t, s.RawTx(s.ctx, "a", 1, insert), fence.ErrStale)
-	for range 2 {
-		_, err := s.RawOnce(s.ctx, "a", 3, monday, insert)
+	for retry := range int64(2) {
+		_, err := s.RawOnce(s.ctx, "a", 3+retry, monday, insert)
 		must(t, err)
 	}
 	s.wantRows("orders", 1)
@@ -554,9 +543,12 @@ func checkFixture(t *testing.T, s *shop) {
 // restoreFences replaces the tables with those of a release, in which "report" has realToken, and has run on Monday.
 func (s *shop) restoreFences(release string) {
 	s.dropFences()
-	for _, file := range []string{release + "/" + strings.ToLower(s.dialect.String()), "tables-version1/rows"} {
-		script, err := os.ReadFile("../../fence/testdata/" + file + ".sql")
-		must(s.t, err)
-		s.exec(strings.Split(strings.TrimSpace(string(script)), "\n")...)
-	}
+	s.runScript(release + "/" + strings.ToLower(s.dialect.String()))
+	s.runScript("tables-version1/rows")
+}
+
+func (s *shop) runScript(fixture string) {
+	script, err := os.ReadFile("../../fence/testdata/" + fixture + ".sql")
+	must(s.t, err)
+	s.exec(strings.Split(strings.TrimSpace(string(script)), "\n")...)
 }

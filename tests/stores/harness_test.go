@@ -75,7 +75,8 @@ type database struct {
 	dialect        fence.Dialect
 	driver, source string
 	level          sql.IsolationLevel
-	single         bool // with SingleCommit
+	single         bool   // with SingleCommit
+	service        string // the arbiter's name in the shop's context, except at READ UNCOMMITTED
 }
 
 // inBothModes runs test with and without SingleCommit.
@@ -104,6 +105,9 @@ type shop struct {
 func (d database) open(t testing.TB) *shop {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
+	if d.level != sql.LevelReadUncommitted {
+		ctx = ofService{ctx, d.service}
+	}
 	s := &shop{database: d, t: t, ctx: ctx, pool: connect(t, d.driver, d.source)}
 	s.DB = s.with()
 	s.dropFences()

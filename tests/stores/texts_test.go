@@ -52,9 +52,9 @@ func checkNamesAreArguments(t *testing.T, s *shop) {
 				must(t, db.Tx(ctx, name, token, nothing))
 				must(t, checked(pool, db, sql.LevelDefault)(ctx, name, token, nothing))
 			}
-			for range 2 {
+			for _, want := range []error{nil, fence.ErrSecondCall} {
 				_, err := db.Once(ctx, name, token+1, monday.AddDate(0, 0, i), nothing)
-				must(t, err)
+				wantErr(t, err, want)
 			}
 			wantErr(t, db.Tx(ctx, name, token, s.never), fence.ErrStale)
 		}

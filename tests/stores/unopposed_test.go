@@ -134,7 +134,7 @@ func checkWhoStoresTheToken(t *testing.T, s *shop) {
 	outside := connect(t, s.driver, s.source)
 	wantStored := func(want int64) {
 		var got int64
-		if must(t, outside.QueryRow("SELECT token FROM raftlock_fences").Scan(&got)); got != want {
+		if must(t, outside.QueryRow("SELECT token FROM raftlock_fences WHERE name = 'a'").Scan(&got)); got != want {
 			t.Errorf("the stored token is %d, want %d", got, want)
 		}
 	}
@@ -154,7 +154,7 @@ func checkNewNames(t *testing.T, s *shop) {
 			wantErr(t, s.Tx(s.ctx, fmt.Sprint("order/", 1000+n), n, nothing), nil)
 		}
 	})
-	s.wantRows("raftlock_fences", requests)
+	s.wantRows("raftlock_fences WHERE token > 0", requests)
 	s.wantRows("raftlock_fences_runs", 0) // in MySQL, a call that has met a deadlock or a lock queues on a row of this table
 }
 

@@ -104,7 +104,9 @@
 //   - tables of fence.DB (fence/dialect.go). Version marker: the column names, which are those of version 1.
 //     Compatible changes: Columns with a default can be added. A new meaning needs a new column. `due` is in
 //     nanoseconds since 1970, and rows with a negative one are only locks. MySQL's row locks and PostgreSQL's
-//     advisory locks cannot change: TestLocksOfVersion1 pins them. See fence/testdata/tables-version1.
+//     advisory locks cannot change: TestLocksOfVersion1 pins them. A row whose name begins with
+//     raftlock:service: has the service of another name (fence/service.go). Older builds never read it. See
+//     fence/testdata/tables-version1.
 //   - diagnostics between members (internal/serve/monitor/message.go). Version marker: `version` in the hello's
 //     `diagnostics`. Compatible changes: It carries messages of diagnostics.proto, which can gain fields. See
 //     TestMessageOfVersion1.

@@ -10,7 +10,7 @@ import (
 // languages. Mount it at /v1/, or elsewhere with http.StripPrefix. [docs/guides/http.md] describes
 // the requests.
 //
-// It applies the same rules for TLS and remote callers as [Member.StatusHandler]. Authorize, Audit
+// Its callers need a login or a certificate, as those of [Member.StatusHandler] do. Authorize, Audit
 // and the metrics see each request as the gRPC call of the same name. Interceptors in ServerOptions
 // do not see it: if they authenticate callers, wrap this handler to do the same. Your server must
 // limit its connections, because waiting requests do not count towards the memory limit for open

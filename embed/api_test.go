@@ -30,7 +30,11 @@ func askAPI(t *testing.T, m *embed.Member, from *tls.ConnectionState, path, body
 	r.RemoteAddr, r.TLS = "127.0.0.1:1", from
 	r.Header.Set("Content-Type", "application/json")
 	r.Header["Idempotency-Key"] = keys
-	m.APIHandler().ServeHTTP(w, r)
+	handler := m.APIHandler()
+	if isPlain := m.StatusTLS() == nil; isPlain {
+		handler = loggedIn(handler)
+	}
+	handler.ServeHTTP(w, r)
 	if err := json.Unmarshal(w.Body.Bytes(), &answer); err != nil || w.Code != status {
 		t.Fatalf("%s %s: got %d, want %d: %s", path, body, w.Code, status, w.Body)
 	}
@@ -171,7 +175,7 @@ func TestAPIWaitEndsWithItsConnection(t *testing.T) {
 	all := newService(t, "n1").start("n1", "web")
 	acquire(t, all["n1"], "a", "host")
 	for _, m := range all {
-		server := httptest.NewServer(m.APIHandler())
+		server := httptest.NewServer(loggedIn(m.APIHandler()))
 		t.Cleanup(server.Close)
 		conn := startWaiting(t, server)
 		eventually(t, "a waiter", func() bool { return lockInfo(t, m, "a").WaiterCount == 1 })
@@ -184,7 +188,7 @@ func TestAPIWaitEndsWithItsConnection(t *testing.T) {
 func BenchmarkAPIWaiter(b *testing.B) {
 	const waiters = 500
 	m := newSite(b, "n1").start("n1")["n1"]
-	server := httptest.NewServer(m.APIHandler())
+	server := httptest.NewServer(loggedIn(m.APIHandler()))
 	b.Cleanup(server.Close)
 	acquire(b, m, "a", "host")
 	used := func() float64 {

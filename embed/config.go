@@ -194,7 +194,8 @@ type Config struct {
 	// override the certificates and CAs of ClientTLS, which may be nil.
 	ClientTLSFiles TLSFiles
 	// Insecure allows peers and clients without TLS on any network. With automatic membership, peers
-	// on other machines still need Secret or PeerTLS.
+	// on other machines still need Secret or PeerTLS. Unless clients must present a certificate, it also opens
+	// [Member.StatusHandler] and [Member.APIHandler] to callers without a login.
 	Insecure bool
 
 	// --- Addresses ---

@@ -118,7 +118,7 @@ func TestLongJoinReplacesInitialClusterByRollingRestarts(t *testing.T) {
 	eventually(t, "the client on the page", func() bool {
 		page, request := httptest.NewRecorder(), httptest.NewRequest("GET", "http://localhost/?format=json", nil)
 		request.RemoteAddr = "127.0.0.1:1"
-		members["n1"].StatusHandler().ServeHTTP(page, request)
+		loggedIn(members["n1"].StatusHandler()).ServeHTTP(page, request)
 		return strings.Contains(page.Body.String(), `"n4"`)
 	})
 	wantError(t, "close", members["n1"].Close(), nil)

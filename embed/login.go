@@ -14,7 +14,7 @@ import (
 // request with status 403. It must be safe for concurrent use, and must not trust a header that the
 // sender can set. An open status page reconnects every 10 s, so it stops updating after a logout.
 //
-// The name is used instead of a client certificate, and the checks for TLS and remote callers are
+// The name is used instead of a client certificate, and the check for TLS is
 // skipped, so your server must secure the connection. Config.Authorize receives the name as
 // [access.Call.Name]. Without Authorize, every user can see and take every lock. No user name
 // grants the privileges of the cluster secret.

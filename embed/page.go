@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/serve/ownport"
 	"github.com/raftlock/raftlock/internal/serve/statuspage"
 )
 
@@ -38,10 +39,11 @@ func (m *Member) openPage(cfg *Config, gate *guard.Gate) {
 // queues. Mount it at any path. With ?format=json it responds with JSON. It is read-only unless
 // Config.PageRelease is set.
 //
-// Callers must meet the same requirements as gRPC clients, or they get status 403. Without TLS, the
-// handler serves only local callers whose request is for localhost or a loopback address, unless
-// Insecure is set. If clients must use TLS or present a certificate, so must the page's callers;
-// see [Member.StatusTLS] and [BehindLogin]. If ClientTLS.GetConfigForClient is set, your server
+// A caller needs your login (see [BehindLogin]) or a client certificate, or it gets status 403. That
+// also holds on the same machine, because a local caller may be a reverse proxy. Config.Insecure admits
+// callers with neither. If clients must use TLS or present a certificate, so must the page's callers
+// without a login; see [Member.StatusTLS]. If the member has no TLS, any certificate counts that your
+// server has verified. If ClientTLS.GetConfigForClient is set, your server
 // must have verified a client certificate. Authorize determines what a caller can see. The caller's
 // address is taken from Request.RemoteAddr, which a client on a Unix socket can choose freely.
 //
@@ -118,21 +120,24 @@ func (m *Member) clientOf(w http.ResponseWriter, r *http.Request) (guard.Remote,
 }
 
 // identify returns a request's sender, if the host's login or the rules of the client port accept it.
+// Its address proves nothing, because a proxy's requests come from the same machine.
 func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Call, err error) {
 	who.From = r.RemoteAddr
+	var isKnown bool
 	switch host, behindLogin := r.Context().Value(loginKey{}).(login); {
 	case behindLogin:
 		who.User, err = host.user()
+		isKnown = true
 	case m.certs.client != nil:
-		who.Certificate, err = verifyClient(m.certs.client.Config(), r.TLS, w.Header(), &m.certs.verified)
+		rules := m.certs.client.Config()
+		who.Certificate, err = verifyClient(rules, r.TLS, w.Header(), &m.certs.verified)
 		m.certs.callers.Refused(who.From, err, time.Now())
-	case r.TLS == nil && !m.page.insecure && !isLoopback(r.RemoteAddr):
-		err = errors.New("without TLS, this member shows itself only to its own machine: use TLS, or set Insecure")
-	case r.TLS == nil && !m.page.insecure && !isLoopback(r.Host) && !isLoopback(r.Host+":80"):
-		// A web site could point its own name at 127.0.0.1, and act through the operator's browser.
-		err = errors.New("without TLS, this member answers only for localhost: use that name, use TLS, or set Insecure")
+		isKnown = err == nil && rules.ClientAuth != tls.NoClientCert && len(r.TLS.PeerCertificates) > 0 // a callback may have checked it
 	default:
 		who.SetTLS(r.TLS) // as on a gRPC server of the host
+	}
+	if isAnonymous := !isKnown && who.Certificate == nil; err == nil && isAnonymous && !m.page.insecure {
+		err = ownport.AdmitAnonymous(r)
 	}
 	return who, err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
 
 const elsewhere, here = "192.0.2.1:4000", "127.0.0.1:4000"
@@ -51,40 +52,67 @@ func visit(handler http.Handler, from string, state *tls.ConnectionState, form s
 
 func viewAt(t *testing.T, m *embed.Member, state *tls.ConnectionState) (view overview.View) {
 	t.Helper()
+	page := m.StatusHandler()
+	if state == nil {
+		page = loggedIn(page)
+	}
 	eventually(t, "the page has read everything", func() bool {
 		view = overview.View{}
-		err := json.Unmarshal(visit(m.StatusHandler(), here, state, "").Body.Bytes(), &view)
+		err := json.Unmarshal(visit(page, here, state, "").Body.Bytes(), &view)
 		return err == nil && view.StatusError+view.LocksError == ""
 	})
 	return view
 }
 
-func TestPageWithoutTLSIsForThisMachine(t *testing.T) {
+// loggedIn serves all callers as one user.
+func loggedIn(handler http.Handler) http.Handler {
+	return embed.BehindLogin(handler, func(*http.Request) string { return "ada" })
+}
+
+// A proxy on the same machine connects from there, names its target in Host, and has no certificate. It may use TLS.
+func TestLocalProxyOpensNoHandler(t *testing.T) {
 	t.Parallel()
-	for insecure, want := range map[bool]int{false: http.StatusForbidden, true: http.StatusOK} {
+	ca := certtest.NewCA(t, "host")
+	server := ca.Files(t, certtest.Leaf{Name: "n1", Hosts: []string{"127.0.0.1"}})
+	for mode, adjust := range map[string]func(*embed.Config){
+		"fixed":            func(cfg *embed.Config) { cfg.Standalone, cfg.InitialCluster["n2"] = false, testport.Reserve(t) },
+		"standalone":       func(cfg *embed.Config) { cfg.Standalone, cfg.InitialCluster = true, nil },
+		"no member":        func(cfg *embed.Config) { cfg.Name, cfg.Standalone, cfg.ListenClient = "web", false, "127.0.0.1:0" },
+		"TLS without a CA": func(cfg *embed.Config) { cfg.ClientTLSFiles = embed.TLSFiles{Cert: server.Cert, Key: server.Key} },
+		"Insecure":         func(cfg *embed.Config) { cfg.Insecure = true },
+	} {
 		cfg := newSite(t, "n1").config("n1")
-		cfg.Insecure = insecure
-		page := openMember(t, cfg).StatusHandler()
-		if near, far := visit(page, here, nil, "").Code, visit(page, elsewhere, nil, "").Code; near != http.StatusOK || far != want {
-			t.Errorf("Insecure %v: status %d from here and %d from elsewhere", insecure, near, far)
-		}
-		if code := visit(page, here, nil, "token=1").Code; code != http.StatusMethodNotAllowed {
-			t.Errorf("a release gets status %d", code)
+		adjust(&cfg)
+		m := openMember(t, cfg)
+		for name, handler := range map[string]http.Handler{"page": m.StatusHandler(), "API": m.APIHandler(), "metrics": m.ProtectMetrics(http.NotFoundHandler())} {
+			isRefused := func(handler http.Handler, from string, state *tls.ConnectionState) bool {
+				r, w := httptest.NewRequest("GET", "http://localhost/v1/locks?lock=*&limit=wrong", nil), httptest.NewRecorder()
+				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond) // there may be no cluster
+				defer cancel()
+				r.RemoteAddr, r.TLS = from, state
+				handler.ServeHTTP(w, r.WithContext(ctx))
+				return w.Code == http.StatusForbidden && strings.Contains(w.Body.String(), "embed.BehindLogin")
+			}
+			for _, state := range []*tls.ConnectionState{nil, {}} {
+				if near, far := isRefused(handler, here, state), isRefused(handler, elsewhere, state); near == cfg.Insecure || far == cfg.Insecure {
+					t.Errorf("%s, %s, TLS %t: refuses the proxy: %t, and others: %t", mode, name, state != nil, near, far)
+				}
+			}
+			if isRefused(loggedIn(handler), here, nil) {
+				t.Errorf("%s, %s: refuses a user", mode, name)
+			}
+			if cfg.ClientTLSFiles.Cert == "" && isRefused(handler, elsewhere, connectionOf(t, ca, "oncall")) {
+				t.Errorf("%s, %s: refuses a certificate that the host's server has verified", mode, name)
+			}
 		}
 	}
 }
 
-// A web site can point its own name at 127.0.0.1. The operator's browser then takes the page
-// for a part of that site.
-func TestPageWithoutTLSIsForLocalNames(t *testing.T) {
+func TestPageIsReadOnlyByDefault(t *testing.T) {
 	t.Parallel()
-	page := openMember(t, newSite(t, "n1").config("n1")).StatusHandler()
-	for host, want := range map[string]int{"evil.example:7201": 403, "evil.example": 403, "localhost": 200, "127.0.0.1:7201": 200, "[::1]": 200} {
-		r, w := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
-		r.RemoteAddr, r.Host = here, host
-		if page.ServeHTTP(w, r); w.Code != want {
-			t.Errorf("host %s: status %d, want %d", host, w.Code, want)
-		}
+	page := loggedIn(openMember(t, newSite(t, "n1").config("n1")).StatusHandler())
+	if read, release := visit(page, here, nil, "").Code, visit(page, here, nil, "token=1").Code; read != http.StatusOK || release != http.StatusMethodNotAllowed {
+		t.Errorf("a read gets status %d, and a release %d", read, release)
 	}
 }
 
@@ -298,7 +326,9 @@ func TestPageAdmitsWhomTheClientPortAdmits(t *testing.T) {
 	ca := certtest.NewCA(t, "ca")
 	pinning := ca.OneSided(t, "n1") // instances that run as clients dial with it, too
 	pinning.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { return io.EOF }
-	if answer := visit(pageWith(t, pinning), here, &tls.ConnectionState{}, ""); answer.Code != http.StatusOK {
+	open := newSite(t, "n1").config("n1")
+	open.ClientTLS, open.ListenClient, open.Insecure = pinning, "127.0.0.1:0", true
+	if answer := visit(openMember(t, open).StatusHandler(), here, &tls.ConnectionState{}, ""); answer.Code != http.StatusOK {
 		t.Errorf("without ClientAuth: %s", answer.Body)
 	}
 	earlier := ca.Mutual(t, "n1")

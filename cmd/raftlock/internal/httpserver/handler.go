@@ -2,13 +2,11 @@ package httpserver
 
 import (
 	"net/http"
-	"net/url"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/internal/base/parse"
 	"github.com/raftlock/raftlock/prommetrics"
 )
 
@@ -60,9 +58,8 @@ func (p paths) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // operator's browser.
 func onlyLocalNames(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host := (&url.URL{Host: r.Host}).Hostname()
-		if !parse.IsLoopback(host) {
-			http.Error(w, "without TLS, this port answers only for localhost: use that name, or start the member with --insecure", http.StatusForbidden)
+		if !namesLoopback(r.Host) {
+			http.Error(w, errOtherName.Error(), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

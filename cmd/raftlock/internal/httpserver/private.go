@@ -6,12 +6,10 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 
 	"github.com/raftlock/raftlock/internal/base/connlimit"
-	"github.com/raftlock/raftlock/internal/base/parse"
 )
 
 // ListenPrivate serves handler on the loopback interface, only to those who know the address that
@@ -45,7 +43,7 @@ func requireKey(key string, next http.Handler) http.Handler {
 // own name at this machine. The port may differ, as it does behind an SSH tunnel.
 func isForeign(r *http.Request) bool {
 	site, origin := r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
-	return !parse.IsLoopback((&url.URL{Host: r.Host}).Hostname()) ||
+	return !namesLoopback(r.Host) ||
 		site != "" && site != "none" && site != "same-origin" ||
 		origin != "" && origin != "http://"+r.Host
 }

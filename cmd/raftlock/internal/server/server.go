@@ -178,7 +178,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
 	defer stopHTTP()
-	stopAPI, err := httpserver.ListenAPI("--listen-api", s.api, m.StatusTLS(), cfg.Memory, m.APIHandler(), cfg.Logger)
+	stopAPI, err := httpserver.ListenAPI("--listen-api", s.api, m.StatusTLS(), cfg.Memory, httpserver.AdmitAnonymous(s.api, m.APIHandler()), cfg.Logger)
 	if err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}
@@ -231,6 +231,6 @@ func (s *Server) serveHTTP(m *embed.Member, log *slog.Logger) (stop func(), err 
 		return func() {}, nil
 	}
 	secure := m.StatusTLS()
-	handler := httpserver.Handler(m, secure == nil && !s.cfg.Insecure)
+	handler := httpserver.AdmitAnonymous(s.http, httpserver.Handler(m, secure == nil && !s.cfg.Insecure))
 	return httpserver.Listen("--listen-http", s.http, secure, httpserver.MaxPageHeaders, handler, log)
 }

@@ -70,7 +70,7 @@ var knownVariables = map[string]string{
 	"internal/base/runqueue.process":                 "measures the run queue, of which a process has one",
 	"client.processID":                               "caches the names of the host and of the process",
 	"internal/base/clock.suspends":                   "caches a reading of the kernel, which is the same for the whole process",
-	"internal/adapter/walstore.setSegmentSize":       "sets, once, what only the WAL package's own variable can say; documented there and in embed",
+	"internal/adapter/walstore.segmentSizeIsSet":     "sets, once, what only the WAL package's own variable can say; documented there and in embed",
 	"internal/adapter/walstore.wal.SegmentSizeBytes": "the same",
 	"internal/adapter/peerwire.errClosed":            "an error; its address goes into an atomic pointer and is never written through",
 	"internal/adapter/peerwire.serviceDesc":          "grpc takes a pointer and only reads",

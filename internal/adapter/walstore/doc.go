@@ -153,6 +153,6 @@
 // in: it registers Prometheus collectors and protobuf files at init (docs/guides/troubleshooting.md#what-an-import-registers), and
 // its segment size is a variable of the process (wal.SegmentSizeBytes), which
 // the first Open sets to 16 MiB, for a host that uses the same package too
-// (UseSegmentSize sets another one, for tests). Otherwise a Store has no globals,
+// (2 MiB for a scratch directory in memory; UseSegmentSize is for tests). Otherwise a Store has no globals,
 // and one goroutine (it allocates the next segment), which Close ends.
 package walstore

@@ -30,7 +30,7 @@ type InstanceDir struct {
 
 // OpenInstanceDir locks a directory against other instances.
 func OpenInstanceDir(cfg Config) (*InstanceDir, error) {
-	own, err := openDir(Config{Dir: filepath.Join(cfg.Dir, instanceName), Logger: cfg.Logger, Pause: cfg.Pause})
+	own, err := openDir(Config{Dir: filepath.Join(cfg.Dir, instanceName), Logger: cfg.Logger, Pause: cfg.Pause, inMemory: cfg.inMemory})
 	if err != nil {
 		return nil, err
 	}

@@ -29,14 +29,26 @@ const (
 // empty member of a test or demo 128 MB big.
 const segmentSize = 16 << 20
 
-// The variable is the process's, hence once, whatever a host does with it later.
-var setSegmentSize = sync.OnceFunc(func() { wal.SegmentSizeBytes = segmentSize })
+// segmentSizeInMemory lets several instances share the 64 MiB of a container's /dev/shm.
+const segmentSizeInMemory = 2 << 20
+
+var segmentSizeIsSet sync.Once
+
+// setSegmentSize lets the first store choose. The variable is the process's, and each open log reads it.
+func setSegmentSize(inMemory bool) {
+	segmentSizeIsSet.Do(func() {
+		wal.SegmentSizeBytes = segmentSize
+		if inMemory {
+			wal.SegmentSizeBytes = segmentSizeInMemory
+		}
+	})
+}
 
 // UseSegmentSize makes the segments of this process so big, in bytes, from the
 // next Open on: for tests, that want to see a log of several without writing
 // 16 MiB each. It must not run beside any other call of this package.
 func UseSegmentSize(bytes int64) {
-	setSegmentSize() // or the first Open would
+	setSegmentSize(false) // or the first Open would
 	wal.SegmentSizeBytes = bytes
 }
 
@@ -57,6 +69,7 @@ type Config struct {
 	// reports whether to try again. If it does not, or is nil, the call fails.
 	Pause func() bool
 
+	inMemory bool                                              // it is a scratch directory on a tmpfs
 	unsynced bool                                              // the log and the names of files are left to the page cache: see ScratchDir
 	check    func(io.Reader) (*raftpb.SnapshotMetadata, error) // tests replace Store.check
 }
@@ -127,7 +140,7 @@ func openDir(cfg Config) (*Store, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	cfg.Dir = filepath.Clean(cfg.Dir) // as filepath.Join does: behind a link, ".." would lead elsewhere
-	setSegmentSize()
+	setSegmentSize(cfg.inMemory)
 	lock, err := lockDir(cfg.Dir)
 	if err != nil {
 		return nil, err

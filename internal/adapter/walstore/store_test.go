@@ -32,7 +32,7 @@ var _ raftlock.Storage = (*Store)(nil)
 const testSegmentSize = 64 << 10
 
 func TestMain(m *testing.M) {
-	setSegmentSize() // or the first Open would set it
+	setSegmentSize(false) // or the first Open would set it
 	if wal.SegmentSizeBytes != segmentSize {
 		panic("the segment size was not set")
 	}

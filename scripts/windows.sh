@@ -22,6 +22,9 @@ if [[ ! -e $dll ]]; then
 	x86_64-w64-mingw32-ld --shared --entry 0 -o "$dll" empty.o prng.def
 fi
 
+# Windows counts its boots in this value, and Wine lacks it. Without it, no start goes on with a default directory.
+wine reg add 'HKLM\SYSTEM\CurrentControlSet\Control\Session Manager\Memory Management\PrefetchParameters' /v BootId /t REG_DWORD /d 1 /f
+
 raftlock() { timeout 300 wine raftlock.exe "$@" </dev/null; }
 serve() { raftlock serve --standalone --name n1 --listen-client 127.0.0.1:0 --data-dir "$1"; }
 

@@ -2,6 +2,7 @@ package embed_test
 
 import (
 	"flag"
+	"os"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -13,6 +14,8 @@ import (
 func TestMain(m *testing.M) {
 	testsize.Parallel(testsize.Raced(2, 6))
 	flag.Parse()
-	walstore.UseSegmentSize(testsize.Segment())
+	if os.Getenv("TEST_CACHE_IN_MEMORY") == "" { // that child measures the size that a member chooses
+		walstore.UseSegmentSize(testsize.Segment())
+	}
 	goleak.VerifyTestMain(m)
 }

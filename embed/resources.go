@@ -38,10 +38,10 @@ type resources struct {
 	warnedBusy, warnedDisk time.Time
 }
 
-func newResources(cfg *Config) *resources {
+func newResources(cfg *Config, dataDir func() string) *resources {
 	r := &resources{log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("member", cfg.Name)}
-	r.disk.measure = func() int64 { return walstore.FreeBytes(cfg.DataDir) }
-	r.disk.bytes, r.low = r.disk.measure(), lowDiskOf(walstore.VolumeBytes(cfg.DataDir))
+	r.disk.measure = func() int64 { return walstore.FreeBytes(dataDir()) }
+	r.disk.bytes, r.low = r.disk.measure(), lowDiskOf(walstore.VolumeBytes(dataDir()))
 	r.free.Store(r.disk.bytes)
 	return r
 }

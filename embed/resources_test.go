@@ -18,7 +18,7 @@ import (
 
 func TestShortagesAreReportedWhileTheyLast(t *testing.T) {
 	var log strings.Builder
-	r := newResources(&Config{DataDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	r := newResources(&Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, t.TempDir)
 	for _, step := range []struct {
 		what            string
 		samples         int

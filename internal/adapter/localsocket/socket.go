@@ -27,7 +27,16 @@ const prefix, suffix = "local-", ".sock"
 const listenWithin = time.Minute
 
 // Listen listens in the first of the places that is private and writable. Closing the listener removes its socket.
+// If somebody else removes that, Accept makes a new one.
 func Listen(places []string) (net.Listener, error) {
+	socket, err := listenInFirst(places)
+	if err != nil {
+		return nil, err
+	}
+	return &listener{places: places, socket: socket}, nil
+}
+
+func listenInFirst(places []string) (*net.UnixListener, error) {
 	var errs []error
 	for _, place := range places {
 		l, err := listenIn(place)
@@ -39,7 +48,7 @@ func Listen(places []string) (net.Listener, error) {
 	return nil, errors.Join(errs...)
 }
 
-func listenIn(place string) (net.Listener, error) {
+func listenIn(place string) (*net.UnixListener, error) {
 	if err := os.MkdirAll(place, 0o700); err != nil {
 		return nil, err
 	}
@@ -47,7 +56,7 @@ func listenIn(place string) (net.Listener, error) {
 		return nil, err
 	}
 	removeDead(place)
-	return net.Listen("unix", filepath.Join(place, hostPrefix()+rand.Text()[:8]+suffix))
+	return net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: filepath.Join(place, hostPrefix()+rand.Text()[:8]+suffix)})
 }
 
 // checkPlace keeps other users from connecting, and from posing as an instance.

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 )
 
 func must(t *testing.T, err error) {
@@ -33,7 +35,7 @@ func listen(t *testing.T, places ...string) *net.UnixListener {
 	l, err := Listen(places)
 	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
-	return l.(*net.UnixListener)
+	return l.(*listener).current()
 }
 
 // greet answers all connections until l is closed.
@@ -110,5 +112,21 @@ func TestStoppedProcessIsFoundWithAnError(t *testing.T) {
 	defer cancel()
 	if found := Find(ctx, []string{place}); len(found) != 1 || found[0].Err == nil {
 		t.Errorf("found %+v", found)
+	}
+}
+
+func TestDeletedSocketIsFoundAgain(t *testing.T) {
+	place := newPlace(t)
+	l, err := Listen([]string{place})
+	must(t, err)
+	go greet(l, Greeting{Instance: "web-1"})
+	must(t, os.RemoveAll(place))
+	testwait.Until(t, 90*time.Second, 20*time.Millisecond, "the command finds the instance", func() bool {
+		found := Find(t.Context(), []string{place})
+		return len(found) == 1 && found[0].Instance == "web-1"
+	})
+	must(t, l.Close())
+	if left := list(place, prefix); len(left) > 0 {
+		t.Errorf("it has left %v", left)
 	}
 }

@@ -116,6 +116,9 @@ func tryLockDir(dir string) (dirLock, error) {
 func (s *Store) checkLock() error {
 	found, err := os.Stat(filepath.Join(s.dir, lockName))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(s.lock.info, found) {
+		if s.unsynced { // its instance needs no restart
+			return errScratchLost
+		}
 		return fmt.Errorf("the data directory %s, or its %s, was deleted or replaced while in use: restart the member", s.dir, lockName)
 	}
 	return err

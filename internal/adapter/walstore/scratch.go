@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 )
@@ -128,6 +129,8 @@ type Scratch struct {
 	machine Machine
 	store   Config
 	kept    bool
+	origin  *ScratchConfig         // makes the next directory if this one is lost
+	dataDir atomic.Pointer[string] // see Dir
 }
 
 // OpenScratch adopts the directory of a dead process, or else restores a mirror. It removes the other dead
@@ -239,13 +242,14 @@ func (cfg *ScratchConfig) createIn(place string) (*Scratch, error) {
 }
 
 func (cfg *ScratchConfig) scratchIn(c *claim) *Scratch {
-	s := &Scratch{claim: c, machine: cfg.Machine, store: cfg.Store}
-	s.store.Dir = c.data()
+	s := &Scratch{claim: c, machine: cfg.Machine, store: cfg.Store, origin: cfg}
+	s.store.Dir, s.store.inMemory = c.data(), isInMemory(c.dir)
+	s.dataDir.Store(new(c.data()))
 	return s
 }
 
-// Dir is the data directory.
-func (s *Scratch) Dir() string { return s.data() }
+// Dir is the present data directory. It may be called at any time.
+func (s *Scratch) Dir() string { return *s.dataDir.Load() }
 
 // mirrorDir is "" if the directory needs no mirror, or the machine has no place for one.
 func (s *Scratch) mirrorDir() string {

@@ -17,7 +17,8 @@ import (
 // waits for the disk.
 type ScratchDir struct {
 	*InstanceDir
-	scratch *Scratch
+	scratch   *Scratch
+	wasOpened bool // so the data directory has had a lock
 
 	mu     sync.Mutex // held over each change of the log
 	store  *Store     // nil unless it is loaded
@@ -60,12 +61,16 @@ func (d *ScratchDir) Save(state []byte, needsMandate bool) error {
 	return d.mirror.addFile(stateFrame, d.statePath())
 }
 
-// Open is InstanceDir.Open.
+// Open is InstanceDir.Open. It refuses a directory that is lost, because that would pass for one without a log.
 func (d *ScratchDir) Open() (raftlock.Storage, error) {
+	if d.IsLost() {
+		return nil, errScratchLost
+	}
 	s, err := d.open()
 	if err != nil {
 		return nil, err
 	}
+	d.wasOpened = true
 	return scratchStore{s, d}, nil
 }
 

@@ -94,7 +94,7 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 	switch {
 	case err == errRepeat:
 		if runs.add(c) {
-			return false, c.secondCall()
+			return false, c.secondCall(grant)
 		}
 		return false, nil
 	case isRefusal(err):

@@ -34,8 +34,8 @@ var ErrTxEnded = errors.New("fence: the transaction ended early")
 var ErrOutcomeUnknown = errors.New("fence: the outcome of the commit is unknown")
 
 // ErrSecondCall is returned by [DB.Once] if an earlier call of the same run has had that name and due time,
-// as in a loop. The function was not called. Give each step its own name, or do all steps in one call. If a job
-// returns this error, package schedule gives up on that due time, because each retry would fail in the same way.
+// as in a loop. The function was not called. Give each step its own name, or do all steps in one call. If a job has
+// passed its context, and returns this error, it gives up on that due time, because each retry would fail in the same way.
 var ErrSecondCall = errors.New("fence: second call of Once in one run")
 
 // ErrOtherService is returned by a [DB] if the name's token was stored by a service whose arbiter has another name.
@@ -45,9 +45,14 @@ var ErrOtherService = errors.New("fence: the name belongs to another service")
 // isRefusal reports whether err is the answer to a token, which explains itself.
 func isRefusal(err error) bool { return errors.Is(err, ErrStale) || errors.Is(err, ErrOtherService) }
 
-func (c call) secondCall() error {
-	return permanent{fmt.Errorf("%w for %q and the due time %s, so its function was not called; do all steps in one call,"+
-		" or give each its own name, as in fenced.And(lock).Once(ctx, lock+\"/\"+step, …)", ErrSecondCall, c.name, c.due.Format(time.RFC3339))}
+// secondCall is permanent only with the holder's context. Any other caller may be a leader, which that would end.
+func (c call) secondCall(g grant) error {
+	err := fmt.Errorf("%w for %q and the due time %s, so its function was not called; do all steps in one call,"+
+		" or give each its own name, as in fenced.And(lock).Once(ctx, lock+\"/\"+step, …)", ErrSecondCall, c.name, c.due.Format(time.RFC3339))
+	if g.Runs == nil {
+		return err
+	}
+	return permanent{err}
 }
 
 // otherService is the refusal of a name whose stored token is that of another service.

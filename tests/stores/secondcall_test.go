@@ -38,7 +38,7 @@ func TestSecondOnceFailsItsRun(t *testing.T) {
 		attempts, ordersIn int
 	}{
 		"a loop":          {twice, fence.ErrSecondCall, 1, 1},
-		"another context": {func(_ context.Context, r run) error { return twice(r.ctx, r) }, fence.ErrSecondCall, 1, 1},
+		"another context": {func(_ context.Context, r run) error { return twice(r.ctx, r) }, fence.ErrSecondCall, 3, 1},
 		"a DB for each call": {func(ctx context.Context, r run) error {
 			return errors.Join(once(ctx, r, r.with(), "bills", order(1)), once(ctx, r, r.with(), "bills", r.never))
 		}, fence.ErrSecondCall, 1, 1},
@@ -82,7 +82,7 @@ func TestSecondOnceFailsItsRun(t *testing.T) {
 					r.due, r.token, r.attempt = due, token, r.attempt+1
 					last = job.run(ctx, r)
 					return last
-				})
+				}, schedule.WithMaxAttempts(3))
 				wantErr(t, last, job.want)
 				r.wantRows("orders", int64(job.ordersIn))
 				if r.attempt != job.attempts {

@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/raftlock/raftlock/fence"
@@ -73,6 +74,9 @@ func checkNamesAreArguments(t *testing.T, s *shop) {
 	}
 	// A run may miss the statements of a wait, because the server's list of waits can be out of date.
 	for i := 0; i < 5 && len(one) > 0; i++ {
+		if i > 0 && s.dialect == fence.MySQL { // each look at that list keeps it for another 100 ms
+			s.await(strings.Replace(s.lockWaits(), "SELECT", "SELECT 1 -", 1))
+		}
 		other := textsFor(fmt.Sprintf("zoë%d@example.org", i))
 		maps.DeleteFunc(one, func(text string, _ bool) bool { return other[text] })
 	}

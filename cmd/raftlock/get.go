@@ -23,7 +23,8 @@ func getCommand() *cobra.Command {
 		Use:   "get NAME",
 		Short: "Show one lock",
 		Long: `Shows a lock's holder, fencing token and remaining TTL. For a shared lock or a semaphore,
-it lists all holders. With --waiters, it also lists the queue in order.
+it lists all holders. With --waiters, it also lists the queue in order. It says so if a
+holder's instance is gone.
 
 It then shows the lock's history: its contention in the last hour, and its recent expiries,
 forced releases and deadlocks, with their reasons.
@@ -59,7 +60,7 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 	defer cancel()
 	info, err := g.lookUp(ctx, cmd.ErrOrStderr(), locks, args[0])
 	if err != nil && !errors.Is(err, client.ErrLockNotFound) {
-		return connect.Explain(err)
+		return connect.ExplainOutage(cmd.Context(), locks, err)
 	}
 	history := overview.ReadHistory(ctx, locks, func(lock string) bool { return lock == args[0] })
 	history.Deadlocks = history.DeadlocksOf(args[0])
@@ -71,6 +72,7 @@ func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	v := view.LockOf(info, time.Now())
 	v.History = history
+	connect.MarkGone(cmd.Context(), locks, &v)
 	if g.json {
 		return view.PrintJSON(cmd.OutOrStdout(), v)
 	}
@@ -140,7 +142,9 @@ func (g *getting) print(out io.Writer, v view.Lock) error {
 			[]string{"free since", view.ClockTime(v.ModifiedAt)},
 		)
 	}
-	if v.Instance != "" {
+	if v.InstanceGone {
+		rows = append(rows, []string{"instance", v.Instance + " is gone or shutting down; unless it renews, its grant ends in " + view.Span(v.Left)})
+	} else if v.Instance != "" {
 		rows = append(rows, []string{"instance", v.Instance})
 	}
 	if len(v.Metadata) > 0 {
@@ -165,6 +169,9 @@ func (g *getting) print(out io.Writer, v view.Lock) error {
 func shareRows(shares []view.Share) [][]string {
 	rows := [][]string{{"HOLDER", "TOKEN", "PERMITS", "SINCE", "LEFT"}}
 	for _, s := range shares {
+		if s.InstanceGone {
+			s.Owner += " (gone)"
+		}
 		rows = append(rows, []string{s.Owner, fmt.Sprint(s.Token), view.PermitsText(s.Weight, s.Limit), view.ClockTime(s.AcquiredAt), view.Span(s.Left)})
 	}
 	return rows

@@ -69,7 +69,7 @@ func (l *listing) run(cmd *cobra.Command, args []string) (err error) {
 	views := []view.Lock{}
 	for info, err := range client.Locks(cmd.Context(), locks, &filter) {
 		if err != nil {
-			return connect.Explain(err)
+			return connect.ExplainOutage(cmd.Context(), locks, err)
 		}
 		if !l.noJobRecords || !jobrecord.StoresState(info) {
 			views = append(views, view.LockOf(info, time.Now()))

@@ -40,6 +40,8 @@ type Lock struct {
 	Shares     []Share           `json:"shares,omitempty"`
 	Instance   string            `json:"instance,omitempty"` // of Owner
 	History    overview.History  `json:"history,omitzero"`   // only get fills it
+
+	InstanceGone bool `json:"instance_gone,omitempty"` // only get finds that out
 }
 
 // Share is one holder of a shared lock.
@@ -51,6 +53,9 @@ type Share struct {
 	AcquiredAt *time.Time        `json:"acquired_at,omitempty"`
 	Left       float64           `json:"left_seconds"`
 	Metadata   map[string]string `json:"metadata,omitempty"`
+
+	Instance     string `json:"instance,omitempty"`
+	InstanceGone bool   `json:"instance_gone,omitempty"`
 }
 
 // Waiter is one place in a lock's queue.
@@ -92,7 +97,7 @@ func LockOf(info *client.LockInfo, now time.Time) Lock {
 		if h.Limit > h.Weight {
 			v.Shares = append(v.Shares, Share{
 				Owner: h.ClientID, Token: h.Version, Weight: h.Weight, Limit: h.Limit,
-				AcquiredAt: instant(h.AcquiredAt), Left: seconds(h.ExpiresAt, now), Metadata: h.Metadata,
+				AcquiredAt: instant(h.AcquiredAt), Left: seconds(h.ExpiresAt, now), Metadata: h.Metadata, Instance: diagnostics.InstanceIn(h.ClientID),
 			})
 		}
 	}

@@ -105,6 +105,11 @@ func (c *clusterClient) Reporter() *diagnostics.Reporter { return c.reporter }
 // Listeners implements callctx.Host.
 func (c *clusterClient) Listeners() *sync.Map { return &c.listeners }
 
+// LeaderTerms implements callctx.Host.
+func (c *clusterClient) LeaderTerms() callctx.LeaderTerms {
+	return callctx.LeaderTerms{TTL: c.LeaderTTL()}
+}
+
 // OutageLog implements callctx.Host.
 func (c *clusterClient) OutageLog() *loglimit.Limiter { return &c.outageLog }
 

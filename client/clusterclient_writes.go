@@ -45,6 +45,7 @@ func (c *clusterClient) acquire(ctx context.Context, req *AcquireRequest, answer
 	opts := callctx.OptionsOf(ctx)
 	key := opts.Request.KeyOf(req.LockID, req.ClientID, req.RequestID)
 	opts.Report.TellHost(c)
+	opts.Leader.Tell(c)
 	clientenv.Reached(ctx, c)
 	if opts.OnAcquire != nil {
 		opts.OnAcquire()

@@ -25,8 +25,8 @@ type holdOptions struct {
 }
 
 // WithTTL sets how long the lock stays held after its last renewal, for example after a crash. The
-// default is 30 s. By default, the cluster allows 100 ms to 31 days, and rejects other values with
-// [ErrInvalidTTL].
+// default is 30 s, or 10 s for [Lead]. By default, the cluster allows 100 ms to 31 days, and rejects other
+// values with [ErrInvalidTTL].
 //
 // The lock is renewed at least three times per TTL. With a TTL of 2 s or more, a holder keeps the
 // lock through an outage of up to a quarter of the TTL. This assumes that retries are enabled, and

@@ -109,7 +109,7 @@ func openNonMember(a *assembly) (core, error) {
 		return nil, err
 	}
 	limits := cfg.node(nil, nil).WithDefaults().Limits
-	r.proxy.Proxy = backend.Proxy{Client: r.Client(), Unchecked: cfg.Authorize == nil, TTL: limits.DefaultTTL, Wait: limits.DefaultWait}
+	r.proxy.Proxy = backend.Proxy{Client: r.Client(), Unchecked: cfg.Authorize == nil, TTL: limits.DefaultTTL, Wait: limits.DefaultWait, LeadTTL: limits.LeaderTTL}
 	a.problem = func() (string, bool) {
 		problem, fatal := own.health()
 		return strings.TrimSuffix(*r.warning.Load()+"; "+problem, "; "), fatal

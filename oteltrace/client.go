@@ -15,6 +15,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/metrics"
@@ -69,10 +70,11 @@ type hold struct {
 	renewals int // under way
 }
 
-// Clock, InstanceName and Logger are for package clientenv, which does not look behind a mutex.
-func (t *traced) Clock() clock.Clock   { return t.clock }
-func (t *traced) InstanceName() string { return clientenv.Instance(t.Client) }
-func (t *traced) Logger() *slog.Logger { return clientenv.OwnLogger(t.Client) }
+// These methods are for package clientenv, which does not look behind a mutex.
+func (t *traced) Clock() clock.Clock               { return t.clock }
+func (t *traced) InstanceName() string             { return clientenv.Instance(t.Client) }
+func (t *traced) Logger() *slog.Logger             { return clientenv.OwnLogger(t.Client) }
+func (t *traced) LeaderTerms() callctx.LeaderTerms { return clientenv.LeaderTerms(t.Client) }
 
 func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	if req == nil {

@@ -82,6 +82,7 @@ type Deployment struct {
 
 	// See deploymentHooks.
 	hidesPrimary bool
+	keepsLives   bool
 	hasMarkFiles bool
 	clusterName  string
 	sign         mandate.Signer
@@ -242,6 +243,9 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		if d.hidesPrimary {
 			cfg.Arbiter = struct{ arbiter.Store }{cfg.Arbiter}
 		}
+	}
+	if d.keepsLives {
+		d.beginLife(i, &cfg)
 	}
 	var err error
 	if i.core, err = instance.Open(cfg); err != nil {

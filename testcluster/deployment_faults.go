@@ -29,6 +29,7 @@ func (d *Deployment) MendDisk(i *Instance) { i.disk.faults.mend() }
 func (d *Deployment) CutPower(instances ...*Instance) {
 	d.Kill(instances...)
 	for _, i := range instances {
+		i.disk.lives = nil
 		if d.cfg.Arbiter {
 			i.disk.Disk = emptyDisk()
 		}

@@ -16,6 +16,8 @@ type deploymentHooks struct{ *Deployment }
 
 func (d deploymentHooks) HidePrimary() { d.hidesPrimary = true }
 
+func (d deploymentHooks) KeepLifeFiles() { d.keepsLives = true }
+
 func (d deploymentHooks) UseSettings(clusterName, text string) {
 	d.clusterName, d.sign = clusterName, nil
 	if text == "" {

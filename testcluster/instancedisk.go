@@ -14,6 +14,7 @@ type instanceDisk struct {
 	process process // that has the disk now
 
 	ephemeral bool
+	lives     []lifeFile // of this boot
 }
 
 func emptyDisk() clusterhooks.Disk { return clusterhooks.Disk{Log: raftlock.NewMemoryStorage()} }

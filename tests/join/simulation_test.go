@@ -47,6 +47,7 @@ type world struct {
 	down    []*testcluster.Instance // their disks are kept
 	cluster atomic.Value
 	grants  atomic.Int64
+	leaders *leaders // nil without an election
 
 	ephemeral bool
 }
@@ -175,6 +176,9 @@ func (w *world) stall(i *testcluster.Instance) {
 	case 1:
 		w.HangDisk(i)
 	case 2:
+		if w.leaders != nil {
+			w.leaders.forget(i)
+		}
 		w.Pause(i)
 	default:
 		w.MendDisk(i)

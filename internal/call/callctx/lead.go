@@ -1,6 +1,9 @@
 package callctx
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Lead is what a job or an election asks of client.Lead beyond its public options.
 type Lead struct {
@@ -22,4 +25,32 @@ func TakeLead(ctx context.Context) (context.Context, Lead) {
 		ctx = context.WithValue(ctx, leadKey{}, nil)
 	}
 	return ctx, l
+}
+
+// DefaultLeaderTTL is the TTL of client.Lead in a cluster with the default settings.
+const DefaultLeaderTTL = 10 * time.Second
+
+// LeaderTerms is what a client of this module offers to client.Lead.
+type LeaderTerms struct {
+	// TTL is the default for a leader. It is 0 while a client over the network has had no answer.
+	TTL time.Duration
+	// Life is the ID of a file that proves the end of this process to its successor, or "".
+	// That successor releases the leads whose ClientID contains it.
+	Life string
+}
+
+// Leader marks the Acquire of a leader. It is nil for a job.
+type Leader struct {
+	// OnTerms hears the terms of the first client of this module that the call reaches, before that
+	// sends anything. It must not block.
+	OnTerms func(LeaderTerms)
+	// HasDefaultTTL lets the renewals follow the terms, which a first answer may have changed.
+	HasDefaultTTL bool
+}
+
+// Tell calls OnTerms, unless l or that is nil.
+func (l *Leader) Tell(host Host) {
+	if l != nil && l.OnTerms != nil {
+		l.OnTerms(host.LeaderTerms())
+	}
 }

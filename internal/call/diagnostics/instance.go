@@ -47,7 +47,7 @@ func ShortName(clientID string) string {
 	return instance
 }
 
-var randomPart = regexp.MustCompile(`-[A-Z2-7]{16}`)
+var randomPart = regexp.MustCompile(`-[A-Z2-7]{16}[0-9]*`)
 
 // ProcessOf is the same for the ClientIDs that Hold generates in one process.
 func ProcessOf(clientID string) string { return randomPart.ReplaceAllString(clientID, "") }

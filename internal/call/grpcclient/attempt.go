@@ -30,6 +30,7 @@ const (
 	clusterHeader = "raftlock-cluster"
 	leaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
+	leadTTLHeader = "raftlock-lead-ttl"
 )
 
 // overloadedHeader is that of package lockservice.
@@ -139,6 +140,8 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 func (c *Client) hearHeaders(e *endpoint, from ...metadata.MD) string {
 	why := c.pool.heard(e, told(clusterHeader, from...), told(leaderHeader, from...))
 	if ttl, _ := time.ParseDuration(told(ttlHeader, from...)); why == "" && ttl > 0 { // not every server tells it
+		forLeaders, _ := time.ParseDuration(told(leadTTLHeader, from...))
+		c.leaderTTL.Store(int64(max(forLeaders, 0)))
 		c.defaultTTL.Store(int64(ttl))
 	}
 	if isFromProxy(from...) {

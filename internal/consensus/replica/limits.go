@@ -24,6 +24,8 @@ type Limits struct {
 	Waiters     int
 	Bytes       int64
 	Pending     int
+
+	LeaderTTL time.Duration
 }
 
 // CheckInput says what is wrong with a command as a caller made it, or nil: what no

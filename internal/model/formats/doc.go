@@ -57,6 +57,8 @@
 //   - a late mark (internal/join/mandate/latemark.go), the file `closed-*` beside the default data directories.
 //     Version marker: the key `raftlock_late_mark`, 1. Compatible changes: Optional keys can be added. Any other
 //     version is discarded, and a takeover replaces it. See internal/join/mandate/testdata/latemark-version1.json.
+//   - a life (internal/adapter/walstore/life_linux.go), the file `life-*` beside them or in /dev/shm. Version marker:
+//     its first word, 1. Any other text is discarded, and a TTL replaces it. See TestUnlockedFileMustMatchInEachField.
 //   - an instance's greeting to the command (internal/adapter/localsocket/greeting.go), at its socket
 //     `local-*.sock`. Version marker: the key `raftlock_local`, 1. Compatible changes: Optional keys can be
 //     added. The command reports an unknown version. After it, the gRPC stream raftlock.Local1/Operate can

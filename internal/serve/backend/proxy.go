@@ -25,6 +25,7 @@ type Proxy struct {
 	client.Client               // the instance's own, over gRPC
 	Unchecked     bool          // see Restriction
 	TTL, Wait     time.Duration // the cluster's defaults
+	LeadTTL       time.Duration
 
 	// IsInstance: the members trust it as one of their own, so they apply a Viewer, and a quota to EnqueueWaiter.
 	IsInstance bool
@@ -64,6 +65,9 @@ func (p Proxy) view(ctx context.Context, by Caller) (_ context.Context, applied 
 
 // DefaultTTL returns TTL.
 func (p Proxy) DefaultTTL() time.Duration { return p.TTL }
+
+// LeaderTTL returns LeadTTL.
+func (p Proxy) LeaderTTL() time.Duration { return p.LeadTTL }
 
 // DefaultWait returns Wait.
 func (p Proxy) DefaultWait() time.Duration { return p.Wait }

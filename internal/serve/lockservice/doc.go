@@ -15,8 +15,8 @@
 //
 // What the table of locks decides is part of the answer, with gRPC status OK;
 // everything else is a status with a pb.ErrorDetail attached. Every answer, errors
-// included, carries the headers raftlock-cluster, raftlock-leader and raftlock-default-ttl. Renew and
-// GetLockInfo add the trailer raftlock-recovered for a grant from before a recovery. A message that
+// included, carries the headers raftlock-cluster, raftlock-leader, raftlock-default-ttl and raftlock-lead-ttl.
+// Renew and GetLockInfo add the trailer raftlock-recovered for a grant from before a recovery. A message that
 // cannot be decoded, or has a Duration or Timestamp that is none, is an INVALID_ARGUMENT.
 // A panic of a call is an INTERNAL_ERROR.
 //

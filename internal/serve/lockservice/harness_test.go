@@ -169,6 +169,7 @@ func (f *fake) answer() error {
 }
 
 func (f *fake) SetRetryPolicy(client.RetryPolicy) {}
+func (f *fake) LeaderTTL() time.Duration          { return 0 }
 func (f *fake) DefaultTTL() time.Duration         { return 0 }
 func (f *fake) BeginBurst() func()                { return func() {} }
 func (f *fake) IsOverloaded() bool                { return false }

@@ -38,6 +38,7 @@ const (
 	ClusterHeader = "raftlock-cluster"
 	LeaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
+	leadTTLHeader = "raftlock-lead-ttl"
 
 	discoveryHeader  = "raftlock-discovery" // says that pb.Discovery is served
 	recoveredTrailer = "raftlock-recovered"
@@ -95,6 +96,7 @@ type Service struct {
 	clock clock.Clock
 
 	defaultTTL string // for ttlHeader; "" if Config.Backend does not tell it
+	leaderTTL  string // for leadTTLHeader
 
 	logger    *slog.Logger
 	panics    loglimit.Limiter // a caller may be able to repeat one
@@ -115,7 +117,7 @@ func New(cfg Config) *Service {
 		s.gate = guard.NewGate(nil, nil)
 	}
 	if ttl := s.DefaultTTL(); ttl != 0 {
-		s.defaultTTL = ttl.String()
+		s.defaultTTL, s.leaderTTL = ttl.String(), cfg.Backend.LeaderTTL().String()
 	}
 	if s.Shared = cfg.Shared; s.Shared == nil {
 		s.Shared = NewShared(0)
@@ -247,6 +249,7 @@ func (s *Service) sign(ctx context.Context) {
 	}
 	if s.defaultTTL != "" {
 		header.Set(ttlHeader, s.defaultTTL)
+		header.Set(leadTTLHeader, s.leaderTTL)
 	}
 	if s.cfg.Voters != nil {
 		header.Set(discoveryHeader, "1")

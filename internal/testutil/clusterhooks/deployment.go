@@ -10,6 +10,9 @@ import (
 type DeploymentHooks interface {
 	// HidePrimary gives the instances that start from now on a store that does not tell its primary.
 	HidePrimary()
+	// KeepLifeFiles gives the instances that start from now on a file that proves their end. So Restart
+	// after Kill releases their leads, although the test's goroutines under those go on.
+	KeepLifeFiles()
 	// UseSettings gives the instances that start from now on a cluster name, and a secret of the user's own. Both may be "".
 	UseSettings(clusterName, secret string)
 	// SplitPrimary makes the arbiter tell each instance another ID.

@@ -39,6 +39,7 @@ type stats struct {
 	Term           uint64
 	Voters, Held   int
 	Lost10, Lost30 int // by TTL
+	LostLeads      int
 	Failed         int
 	Took           []float64 // seconds, for each call that was served
 	Grants         []grant
@@ -46,6 +47,7 @@ type stats struct {
 
 // instance is one process of the service.
 type instance struct {
+	locks client.Client // nil with Redis
 	job
 	member *embed.Member // nil unless it embeds one
 	do     doFunc
@@ -72,6 +74,9 @@ func runInstance(ctx context.Context, encoded string) error {
 	if in.Role != member {
 		go in.hold(ctx, 10*time.Second, &in.stats.Lost10)
 		go in.hold(ctx, 30*time.Second, &in.stats.Lost30)
+	}
+	if in.Role != member && in.locks != nil {
+		go in.lead(ctx)
 	}
 	var compute http.Handler = http.HandlerFunc(in.compute)
 	if in.Shape.Handler {
@@ -101,7 +106,7 @@ func (in *instance) connect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		in.do = overRaftlock(locks)
+		in.do, in.locks = overRaftlock(locks), locks
 	default:
 		m, err := embed.Start(ctx, embed.Config{
 			Name: in.Name, DataDir: filepath.Join(in.Dir, in.Name), ListenPeer: in.Peer, Join: in.Join, Secret: in.Secret,
@@ -110,7 +115,7 @@ func (in *instance) connect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		in.member, in.do = m, overRaftlock(m.Client())
+		in.member, in.do, in.locks = m, overRaftlock(m.Client()), m.Client()
 	}
 	return nil
 }
@@ -140,6 +145,19 @@ func (in *instance) hold(ctx context.Context, ttl time.Duration, lost *int) {
 		})
 		slog.Info("a long lock has ended", "ttl", ttl, "error", err)
 	}
+}
+
+// lead is a leader without options, until it has lost its lock. Each instance has an election of its own.
+func (in *instance) lead(ctx context.Context) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	err := client.Lead(ctx, in.locks, in.Name+"/leader", func(ctx context.Context, _ int64) error {
+		defer stop()
+		<-ctx.Done()
+		in.count(&in.stats.LostLeads)
+		return nil
+	})
+	slog.Info("a leader has ended", "error", err)
 }
 
 func (in *instance) lock(http.ResponseWriter, *http.Request) {

@@ -6,8 +6,8 @@
 //	go run ./busyhost -shapes all -rounds 1 -traces /tmp/traces
 //
 // It starts three instances of an HTTP service with Join, a secret and GOMAXPROCS=2. Each holds one
-// lock with a TTL of 10 s and one of 30 s. During the spike, each also gets a health probe every
-// second, and ten calls a second that take a free lock within 10 s and release it. Those arrive
+// lock with a TTL of 10 s and one of 30 s, and leads an election without options. During the spike, each
+// also gets a health probe every second, and ten calls a second that take a free lock within 10 s and release it. Those arrive
 // independently of the answers. The shapes of the spike are in shape.go. In some, the leader hangs,
 // dies or closes after 5 s, while none, one follower or all of the instances are busy.
 //

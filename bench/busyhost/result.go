@@ -8,7 +8,7 @@ import (
 
 // result is one round of one shape.
 type result struct {
-	elections, lost10, lost30 int
+	elections, lost10, lost30, lostLeads int
 
 	served, unhealthy float64 // shares of the calls and of the probes
 	took              float64 // the median seconds of a served call
@@ -16,8 +16,8 @@ type result struct {
 	outage            float64 // seconds from the fault to the next grant
 }
 
-const header = "| shape | elections | lost, TTL 10 s | lost, TTL 30 s | calls served, % | failed probes, % | a lock, s | to Redis | requests a second | to unpaced | first grant after the fault, s |\n" +
-	"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|"
+const header = "| shape | elections | lost, TTL 10 s | lost, TTL 30 s | lost, Lead | calls served, % | failed probes, % | a lock, s | to Redis | requests a second | to unpaced | first grant after the fault, s |\n" +
+	"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|"
 
 // row shows the range of each figure over the rounds, and the ratios of medians.
 func row(s shape, rounds []result, all map[string][]result) string {
@@ -41,6 +41,7 @@ func row(s shape, rounds []result, all map[string][]result) string {
 		span("%.0f", func(r result) float64 { return float64(r.elections) }),
 		span("%.0f", func(r result) float64 { return float64(r.lost10) }),
 		span("%.0f", func(r result) float64 { return float64(r.lost30) }),
+		span("%.0f", func(r result) float64 { return float64(r.lostLeads) }),
 		span("%.0f", func(r result) float64 { return 100 * r.served }),
 		span("%.0f", func(r result) float64 { return 100 * r.unhealthy }),
 		span("%.2f", took), ratio("redis", took), span("%.0f", rate), ratio(s.key(s.Paces), rate), outage,

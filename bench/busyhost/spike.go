@@ -97,7 +97,7 @@ func (s *spike) collect(r *result, firstTerm uint64, counts func(int) bool) erro
 			return err
 		}
 		took, failed = append(took, seen.Took...), failed+seen.Failed
-		r.lost10, r.lost30 = r.lost10+seen.Lost10, r.lost30+seen.Lost30
+		r.lost10, r.lost30, r.lostLeads = r.lost10+seen.Lost10, r.lost30+seen.Lost30, r.lostLeads+seen.LostLeads
 		r.outage = max(r.outage, outage(seen.Grants, s.faultAt, s.watched).Seconds())
 		r.elections = max(r.elections, int(seen.Term)-int(firstTerm))
 	}

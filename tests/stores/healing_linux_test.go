@@ -58,6 +58,7 @@ func TestHealing(t *testing.T) {
 	if *ownHosts {
 		rows = append(rows, oneCallRows...)
 		rows = append(rows, restartRows...)
+		rows = append(rows, leaderRows...)
 		rows = append(rows, stopRows...)
 		rows = slices.Concat(comebackRows, outsiderRows, rows) // the longest first
 		rows = append(rows, quietRows...)

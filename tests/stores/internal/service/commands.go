@@ -35,13 +35,17 @@ func (s *service) do(ctx context.Context, command, argument string) error {
 			return nil
 		})
 	case "lead":
+		opts := []client.HoldOption{client.WithTTL(s.ttl)}
+		if argument == "plainly" {
+			opts = nil
+		}
 		return client.Lead(ctx, s.locks, "leader", func(ctx context.Context, token int64) error {
 			for at := time.Now(); ctx.Err() == nil; at = time.Now() {
 				s.note(at, "holds", "leader", token)
 				pause(ctx)
 			}
 			return nil
-		}, client.WithTTL(s.ttl))
+		}, opts...)
 	case "exit":
 		os.Exit(0)
 	case "status":

@@ -100,7 +100,7 @@ func (c *Config) checkFormerInstance() error {
 	}
 	return fmt.Errorf("%w: the data directory %s was used with Join, and other instances may be the voters now: "+
 		"set Join again; to stop using Join instead, stop all instances, and create the first member's data directory with `raftlock restore`, "+
-		"because fencing tokens can decrease if all directories are empty (https://pkg.go.dev/github.com/raftlock/raftlock/embed#hdr-From_Join_to_InitialCluster)", raftlock.ErrWrongCluster, c.DataDir)
+		"because fencing tokens can decrease if all directories are empty (https://github.com/raftlock/raftlock/blob/main/docs/guides/membership.md#from-join-to-initialcluster)", raftlock.ErrWrongCluster, c.DataDir)
 }
 
 func (c *Config) firstOfJoin() string {

@@ -67,7 +67,7 @@ func (s *scrapes) scrape(t *testing.T, source string, collectors ...prometheus.C
 	}
 }
 
-var documentedMetric = regexp.MustCompile(`//   - ((?:raftlock|grpc)_[a-z_]+)(?:\{([a-z_,]+)\})?`)
+var documentedMetric = regexp.MustCompile(`(?m)^\* .((?:raftlock|grpc)_[a-z_]+)(?:\{([a-z_,]+)\})?`)
 
 func TestEveryDocumentedMetricMoves(t *testing.T) {
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
@@ -88,7 +88,7 @@ func TestEveryDocumentedMetricMoves(t *testing.T) {
 		_, s.moved["raftlock_client_"+name] = s.labels["raftlock_client_"+name]
 	}
 
-	docs, err := os.ReadFile("../prommetrics/doc.go")
+	docs, err := os.ReadFile("../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

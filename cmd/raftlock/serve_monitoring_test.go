@@ -197,7 +197,7 @@ func TestEveryAlertIsTestedAndExplained(t *testing.T) {
 		}
 	}
 	for _, name := range regexp.MustCompile(`raftlock_\w+`).FindAllString(rules, -1) {
-		if !regexp.MustCompile("- " + strings.TrimSuffix(name, "_bucket") + "[ :{]").MatchString(read("prommetrics/doc.go")) {
+		if !regexp.MustCompile("\\* `" + strings.TrimSuffix(name, "_bucket") + "[`{]").MatchString(read("docs/reference/metrics.md")) {
 			t.Errorf("an alert uses %s, which is no documented metric", name)
 		}
 	}

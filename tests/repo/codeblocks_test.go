@@ -49,7 +49,8 @@ var claims = []claim{
 	{page: "docs/guides/locks.md", source: "examples/recipes/recipes.go", file: "examples/recipes/recipes_test.go", test: "TestReserveInterruptsNoWorkInABacklog"},
 	{page: "docs/guides/jobs.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestShellRecipes"},
 	{page: "docs/guides/fencing.md", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
-	{page: "fence/doc.go", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
+	{page: "docs/guides/remote.md", language: "nginx", file: "examples/remote/nginx_test.go", test: "TestProgramBehindNginx"},
+	{page: "docs/guides/databases.md", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
 	{page: "docs/guides/fencing.md", language: "sql", file: "tests/stores/stores_linux_test.go", test: "TestPublishedRecipes"},
 	{page: "docs/guides/fencing.md", language: "lua", file: "tests/stores/stores_linux_test.go", test: "TestPublishedRecipes"},
 	{page: "docs/guides/jobs.md", source: "schedule/example_test.go", test: "TestProgramOfTheJobsPage"},
@@ -98,7 +99,7 @@ func (c claim) covers(t *testing.T, language, code string) bool {
 }
 
 // recipesFrom has the heading of each package's documentation at which its recipes begin. The code before is a sketch.
-var recipesFrom = map[string]string{"fence/doc.go": "SingleCommit", "mutex/doc.go": "Choosing a set", "testcluster/doc.go": "Mutexes in virtual time"}
+var recipesFrom = map[string]string{"mutex/doc.go": "Choosing a set", "testcluster/doc.go": "Mutexes in virtual time"}
 
 // codeBlocks returns the matches of fenced in a page, or their like for the recipes of a package.
 func codeBlocks(t *testing.T, page string) (blocks [][]string) {
@@ -119,7 +120,7 @@ func codeBlocks(t *testing.T, page string) (blocks [][]string) {
 func TestEveryCodeBlockIsRun(t *testing.T) {
 	t.Chdir(moduleRoot)
 	used := map[claim]bool{}
-	for _, page := range append(documents(t), "fence/doc.go", "mutex/doc.go", "testcluster/doc.go") {
+	for _, page := range append(documents(t), "mutex/doc.go", "testcluster/doc.go") {
 		for _, block := range codeBlocks(t, page) {
 			i := slices.IndexFunc(claims, func(c claim) bool { return c.page == page && c.covers(t, block[1], block[2]) })
 			if i < 0 {

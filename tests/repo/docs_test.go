@@ -254,13 +254,15 @@ var (
 
 // TestTroubleshootingMentions checks that the code has each error and log line in the
 // first column of docs/guides/troubleshooting.md, and each that its prose says is logged.
-// The same goes for the rare messages in godoc. An ellipsis stands for a part that varies.
+// The same goes for docs/reference/messages.md. An ellipsis stands for a part that varies.
 func TestTroubleshootingMentions(t *testing.T) {
 	t.Chdir(moduleRoot)
 	literals := productStrings(t)
 	page := readText(t, "docs/guides/troubleshooting.md")
-	for _, item := range append(listItems(docFrom(t, "embed", "Rare messages")), listItems(docFrom(t, "cmd/raftlock", "Warnings"))...) {
-		page += "| " + quotedStart.FindString(item) + " |\n"
+	for line := range strings.Lines(readText(t, "docs/reference/messages.md")) {
+		if item, isItem := strings.CutPrefix(line, "* "); isItem {
+			page += "| " + quotedStart.FindString(item) + " |\n"
+		}
 	}
 	cells, logged := quotedCell.FindAllStringSubmatch(page, -1), quotedLog.FindAllStringSubmatch(page, -1)
 	if len(cells) == 0 || len(logged) == 0 {

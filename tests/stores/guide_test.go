@@ -286,7 +286,7 @@ func checkLockedMigration(t *testing.T, s *shop) {
 func checkMaintenance(t *testing.T, s *shop) {
 	fencing, err := os.ReadFile("../../docs/guides/fencing.md")
 	must(t, err)
-	stores, err := os.ReadFile("../../fence/doc.go")
+	stores, err := os.ReadFile("../../docs/guides/databases.md")
 	must(t, err)
 	run := func(statement string, args ...any) {
 		if !strings.Contains(string(fencing)+string(stores), "`"+statement+"`") {

@@ -23,7 +23,8 @@ func TestExamples(t *testing.T) {
 	}
 	dir := filepath.Join(scratch, "user")
 	check(t, os.Rename(unpack(t, fixture), dir))
-	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/")
+	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/",
+		`errors.New("the work has run")`, `client.Permanent(errors.New("the work has run"))`) // the changelog's upgrade step for Lead
 	check(t, filepath.WalkDir(dir, func(file string, _ os.DirEntry, err error) error {
 		if filepath.Ext(file) == ".go" {
 			write(t, file, paths.Replace(read(t, file)))

@@ -495,24 +495,48 @@ func runeLen(s string) int {
 }
 
 // Survey implements fsm.View.
-func (v *tableView) Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) (s fsm.Survey) {
+func (v *tableView) Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool, held *fsm.HeldLocks) (s fsm.Survey) {
 	note := func(g *lockRecord) bool {
 		switch left := command.Span(g.end - now); {
-		case !g.held() || left <= 0:
+		case left <= 0:
 		case g.id == fsm.PauseLock:
 			s.Pause = left
-		case !g.shared() && isRecord(g.id, g.owner, g.options.pairs()):
-			s.Records = append(s.Records, fsm.Record{Lock: g.id, Owner: g.owner, Token: g.version, Left: left, Metadata: g.options.pairs()})
 		default:
 			s.NoteGrant(g.id, g.owner, left)
 		}
 		return true
 	}
-	v.locks.from("", note)
+	if ids, ok := held.At(v.Revision()); ok {
+		for _, id := range ids {
+			l, _ := v.locks.get(id)
+			note(&l)
+		}
+	} else {
+		held.Reset(v.Revision())
+		v.locks.from("", func(l *lockRecord) bool {
+			if l.held() && (l.shared() || !isRecord(l.id, l.owner, l.options.pairs())) {
+				held.Add(l.id)
+				note(l)
+			}
+			return true
+		})
+	}
 	v.shares.Ascend(func(g lockRecord) bool { return note(&g) })
 	v.queue.Ascend(func(w waiter) bool {
 		s.NoteWaiter(w.lock, w.ttl)
 		return true
 	})
 	return s
+}
+
+// Records implements fsm.View.
+func (v *tableView) Records(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) (records []fsm.Record) {
+	v.locks.from("", func(g *lockRecord) bool {
+		isExclusive := g.held() && g.end > now && !g.shared()
+		if isExclusive && isRecord(g.id, g.owner, g.options.pairs()) {
+			records = append(records, fsm.Record{Lock: g.id, Owner: g.owner, Token: g.version, Left: command.Span(g.end - now), Metadata: g.options.pairs()})
+		}
+		return true
+	})
+	return records
 }

@@ -508,3 +508,21 @@ func TestListingIsGivenUpBetweenShares(t *testing.T) {
 		t.Errorf("%d owners were compared, want 10", compared)
 	}
 }
+
+func TestSurveyOfAnUnchangedRevisionVisitsNoRecord(t *testing.T) {
+	forLogs(t, logCount(2000, 200), makeLog, func(log []command.Entry) string {
+		table, held, revision, visited := newTable(), new(fsm.HeldLocks), int64(-1), false
+		isRecord := func(_, _ string, m command.Metadata) bool { visited = true; return len(m) > 0 }
+		for i := range log {
+			table.apply(&log[i])
+			view, now := table.View(), table.Now()+command.Time(i%3)*command.Time(time.Second)
+			want := view.Survey(now, isRecord, new(fsm.HeldLocks))
+			visited = false
+			if got := view.Survey(now, isRecord, held); !reflect.DeepEqual(got, want) || visited && view.Revision() == revision {
+				return fmt.Sprintf("after entry %d: %+v, want %+v; visited records: %v", i, got, want, visited)
+			}
+			revision = view.Revision()
+		}
+		return ""
+	})
+}

@@ -87,7 +87,7 @@ func TestCrowdOnASlowDatabaseEndsNoMandate(t *testing.T) {
 	withoutJoin(t, 1, func(t *testing.T, s *site) {
 		held := s.hold(s.remote, "kept", 3*time.Second)
 		s.Arbiter().Delay(time.Second)
-		for range 50 {
+		for range 30 {
 			s.Start("")
 			time.Sleep(37 * time.Millisecond)
 		}

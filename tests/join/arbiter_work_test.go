@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
@@ -103,6 +104,30 @@ func TestMuchWorkOutlivesHandoversAndTakeovers(t *testing.T) {
 		}
 		if requests := s.Arbiter().Requests() - before; requests > 60+names/100 {
 			t.Errorf("the takeover has made %d requests, so it has written unchanged work", requests)
+		}
+	})
+}
+
+// The start of a run does not wait for the arbiter. When it is written, a renewal or the save of a row hangs.
+func TestGracefulStopSavesTheLastChanges(t *testing.T) {
+	mostlyIdle(t)
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		for n, downFor := range []time.Duration{0, mandate.RenewalInterval(arbiterGrace) + time.Second/2} {
+			time.Sleep(5 * time.Second)
+			s.Arbiter().Down()
+			time.Sleep(downFor)
+			started := &client.AcquireRequest{
+				LockID: fmt.Sprint(n, ":done"), ClientID: input.JobOwner, TTL: time.Hour, Metadata: map[string]string{input.JobStateKey: input.JobStarted},
+			}
+			_, err := s.Instances()[0].Client().Acquire(t.Context(), started)
+			check(t, err)
+			synctest.Wait()
+			s.Arbiter().Heal()
+			s.replaceAll(s.Stop)
+			s.beganBy(mandate.WasClosed)
+			if record, err := s.remote.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: started.LockID}); err != nil || record.OwnerID == "" {
+				t.Errorf("stop %d has lost the record: %v", n, err)
+			}
 		}
 	})
 }

@@ -126,7 +126,7 @@ func (s *State) forgetRemoved(o *Options) {
 	if o.Remaining == nil {
 		return
 	}
-	for _, r := range s.Table.View().Survey(s.Table.Now(), replica.IsRecord).Records {
+	for _, r := range s.Table.View().Records(s.Table.Now(), replica.IsRecord) {
 		if !o.Remaining[r.Lock] {
 			fsm.Forget(s.Table, s.Header.Format, &r, o.Now.UnixMicro())
 		}

@@ -68,6 +68,7 @@ type Loop struct {
 	term     atomic.Uint64          // the latest; unlike the view, it stays after Close
 
 	allowance atomic.Int64
+	ending    atomic.Pointer[replica.Ending]
 
 	askArbiter, saveWork func()
 
@@ -131,8 +132,15 @@ func (l *Loop) Run(cfg replica.Config, peers Network) error {
 	})
 	peers.AddPeers(l.members)
 	close(l.running)
-	return l.life.Guard(func() error { return l.takeTurns(r) })
+	if err := l.life.Guard(func() error { return l.takeTurns(r) }); err != nil {
+		return err
+	}
+	l.ending.Store(r.Ending())
+	return nil
 }
+
+// TakeEnding returns the replica's Ending once, after Run has returned. It may be nil.
+func (l *Loop) TakeEnding() *replica.Ending { return l.ending.Swap(nil) }
 
 // Close fails the calls that are left, and all that come later. why is what has ended the
 // member. Call it once, after run has returned or instead of run.

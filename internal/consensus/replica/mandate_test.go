@@ -125,7 +125,7 @@ func TestRecordsOfFinishedWorkNeedNoRecordedTTL(t *testing.T) {
 		l.do(only, cmd)
 	}
 	v := only.r.Review()
-	if s := v.Table.Survey(v.Now, IsRecord); *asked != 0 || v.Asked.Longest() != 0 || s.Held.Longest() != 0 || len(s.Records) != 2 {
+	if s := v.Table.Survey(v.Now, IsRecord, new(fsm.HeldLocks)); *asked != 0 || v.Asked.Longest() != 0 || s.Held.Longest() != 0 || len(v.Table.Records(v.Now, IsRecord)) != 2 {
 		t.Errorf("asked %d times, for %v: %+v", *asked, v.Asked, s)
 	}
 }

@@ -26,6 +26,15 @@ type Work struct {
 	AwaitsRemoval bool
 }
 
+// Records lists all records of the table.
+func (w *Work) Records() []fsm.Record { return w.Table.Records(w.Now, IsRecord) }
+
+// Ending is the state in which the only voter has stopped. It spares its owner reading the whole log again.
+type Ending struct {
+	Work
+	LastToken int64
+}
+
 // SavedWork says that the arbiter has the records of a Work.
 type SavedWork struct {
 	Term, Index uint64
@@ -163,7 +172,21 @@ func (r *Replica) TakeWork() Work {
 	if !r.leader.serving() {
 		return Work{}
 	}
-	w := Work{Term: r.term, Index: r.applied, Now: r.clock.now(), Table: r.table.View(), AwaitsRemoval: r.work.awaitsRemoval()}
+	return r.takeWork(r.clock.now())
+}
+
+// Ending is for a replica that was closed. It returns nil unless that served as the only voter, and has applied its whole log.
+func (r *Replica) Ending() *Ending {
+	_, lastIndex, _ := r.LogRange()
+	servedAlone := r.cfg.SaveWork != nil && r.leader.serving() && r.roster.Voters() == 1
+	if !servedAlone || r.applied != lastIndex {
+		return nil
+	}
+	return &Ending{r.takeWork(r.table.Now()), r.table.LastToken()}
+}
+
+func (r *Replica) takeWork(now command.Time) Work {
+	w := Work{Term: r.term, Index: r.applied, Now: now, Table: r.table.View(), AwaitsRemoval: r.work.awaitsRemoval()}
 	for id := range r.work.changed {
 		record := fsm.Record{Lock: id}
 		if l := r.table.Peek(id); l.Held() && IsRecord(id, l.Owner, l.Metadata) {

@@ -62,6 +62,23 @@ func TestCrowdGetsInByTurnsAndKeepsTheRecordSmall(t *testing.T) {
 	}
 }
 
+func TestApplicantLetsADueRenewalGoFirst(t *testing.T) {
+	r := recordOf(200, 9)
+	r.Admit([]byte("ours"), sealForTest)
+	r.Admission = r.Admission.with([]byte("another"))
+	p := newProcess(r, 0)
+	p.visit()
+	p.situation.Now = p.situation.Now.Add(RenewalInterval(p.situation.Grace))
+	p.situation.LacksSecret, p.situation.ApplicationKey = true, []byte("key")
+	if step := p.visit(); step.Action != Wait {
+		t.Errorf("before the renewal: %+v", step)
+	}
+	p.renewedBy("other:1")
+	if step := p.visit(); step.Action != Note {
+		t.Errorf("after the renewal: %+v", step)
+	}
+}
+
 func TestAnswersEndWithTheirSecret(t *testing.T) {
 	r := recordOf(200, 9)
 	r.Admission = r.Admission.with([]byte("key"))

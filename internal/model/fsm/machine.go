@@ -120,7 +120,10 @@ type View interface {
 	// DescribePart is Describe with only the clients that shown accepts. nil accepts all.
 	DescribePart(lock command.Lock, shown func(client string) bool) Listed
 	// Survey visits all grants and waiters. isRecord chooses the exclusive grants that are records.
-	Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) Survey
+	// It uses held, and brings that up to date.
+	Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool, held *HeldLocks) Survey
+	// Records lists those that Survey leaves out.
+	Records(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) []Record
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
 	WriteSnapshot(w io.Writer, h snapshot.Header) error
 }

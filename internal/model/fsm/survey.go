@@ -11,13 +11,12 @@ import (
 
 // Survey is what a successor of the cluster would have to know about the table.
 type Survey struct {
-	// Held bounds what is left of the grants, without Records and PauseLock. Reserved is its part that Reserve has made.
+	// Held bounds what is left of the grants, without records and PauseLock. Reserved is its part that Reserve has made.
 	Held, Reserved Leases
 	// Waiting bounds the TTLs that waiters have asked for.
 	Waiting Leases
 	// Pause is what is left of PauseLock.
-	Pause   command.Span
-	Records []Record
+	Pause command.Span
 }
 
 // NoteGrant adds a grant that is no record.
@@ -30,6 +29,32 @@ func (s *Survey) NoteGrant(lock, owner string, left command.Span) {
 
 // NoteWaiter adds a waiter.
 func (s *Survey) NoteWaiter(lock string, ttl command.Span) { s.Waiting.Add(lock, time.Duration(ttl)) }
+
+// HeldLocks lists the held locks that are no records, as of one revision of a table. Each grant and each end of one
+// changes the revision. Until then, a survey need not visit the records, of which there may be very many. The zero value is ready.
+type HeldLocks struct {
+	revision   int64
+	ids        []string
+	isComplete bool
+}
+
+// maxHeldLocks bounds the memory of that list.
+const maxHeldLocks = 4096
+
+// At returns the list, if it is that of the revision.
+func (h *HeldLocks) At(revision int64) (ids []string, ok bool) {
+	return h.ids, h.isComplete && h.revision == revision
+}
+
+// Reset begins the list of another revision.
+func (h *HeldLocks) Reset(revision int64) { *h = HeldLocks{revision: revision, isComplete: true} }
+
+// Add adds a lock.
+func (h *HeldLocks) Add(id string) {
+	if h.isComplete = len(h.ids) < maxHeldLocks; h.isComplete {
+		h.ids = append(h.ids, id)
+	}
+}
 
 // Record is a lock that only stores finished work, or the state of a job. No work runs under it.
 type Record struct {

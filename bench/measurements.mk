@@ -36,6 +36,10 @@ many-jobs: ## measure 10 000 jobs that are due together, in virtual time and wit
 explore: ## measure how testcluster.Explore finds planted bugs, and run the corrected services with 1000 seeds (40 minutes)
 	RAFTLOCK_MEASURE=1 $(GO) test -v -count=1 -timeout 3h ./testcluster -run '^TestMeasureExplore' -bench '^BenchmarkExplore$$' -benchtime 1x
 
+.PHONY: explore-large
+explore-large: ## measure how Explore finds planted bugs in services with 10, 100 and 1 000 statements (RUNS=20 for each; one hour)
+	RAFTLOCK_MEASURE=1 $(GO) -C $(STORES) test -v -count=1 -timeout 6h -run '^TestMeasureExploreLargeServices$$' . -explore.runs $(or $(RUNS),20)
+
 .PHONY: explore-stores
 explore-stores: ## the same on SQLite, PostgreSQL and Redis (RUNS=20 for each bug, FIX_SEEDS=300 for each fix; two hours)
 	$(GO) -C $(STORES) test -v -count=1 -cpu 1 -timeout 6h -run '^TestExplore' . -servers -explore.runs $(or $(RUNS),20) -explore.seeds $(or $(FIX_SEEDS),300)

@@ -16,6 +16,7 @@ type exploration struct {
 	test    func(*testing.T, *Scenario)
 	real    *sqldriver.RealTime
 	callers siteCache
+	texts   sync.Map // whether each SQL text may write
 	total   *coverage
 	turns   *turns
 	// The seeds take the start times of these in turn.
@@ -38,7 +39,8 @@ type trial struct {
 	seed     uint64
 	script   []*injection
 	baseline *baseline
-	extra    bool // the seed is beyond those of WithSeeds
+	extra    bool    // the seed is beyond those of WithSeeds
+	owed     []*turn // the writes for which it was added
 
 	timeline timeline
 	pulse    pulse
@@ -50,13 +52,18 @@ type trial struct {
 // wantsSeed reports whether the seed with index i gets a subtest. If -run has left out earlier ones,
 // it may select any.
 func (e *exploration) wantsSeed(i int) bool {
+	lacksWrites := func(b *baseline) bool { return e.owedWrites(b, i-e.cfg.seeds) != nil }
 	switch {
 	case i < e.cfg.seeds:
+		return true
+	case i-e.cfg.seeds >= e.cfg.maxExtra:
+		return false
+	case e.next < i || slices.ContainsFunc(e.baselines, lacksWrites):
 		return true
 	case i-e.cfg.seeds >= maxExtraSeeds:
 		return false
 	}
-	return e.next < i || i < len(e.baselines) || slices.Contains(e.cfg.faults, FaultPause) && slices.ContainsFunc(e.turns.all, (*turn).isOwed)
+	return i < len(e.baselines) || slices.Contains(e.cfg.faults, FaultPause) && slices.ContainsFunc(e.turns.all, (*turn).isOwed)
 }
 
 // exploreUpTo also runs the earlier seeds that -run has left out, because they decide where faults aim.
@@ -75,8 +82,21 @@ func (e *exploration) exploreUpTo(t *testing.T, last int) {
 				e.addStarts(b.due, first.timeline.start)
 			}
 		}
-		if e.try(t, tr) && tr.ran {
-			e.seedsRun++
+		e.trySeed(t, tr)
+	}
+}
+
+func (e *exploration) trySeed(t *testing.T, tr *trial) {
+	if tr.extra {
+		tr.owed = e.owedWrites(tr.baseline, e.next-e.cfg.seeds)
+	}
+	before := e.progress(tr.owed)
+	if e.try(t, tr) && tr.ran {
+		e.seedsRun++
+	}
+	if e.progress(tr.owed) == before {
+		for _, write := range tr.owed {
+			write.idleSeeds++
 		}
 	}
 }
@@ -124,7 +144,12 @@ func (e *exploration) reportGaps(t *testing.T) {
 		return
 	}
 	allSeeds := e.seedsRun >= e.cfg.seeds && !e.wantsSeed(e.next)
-	failures, warnings := e.total.gaps(allSeeds, slices.Contains(e.cfg.faults, FaultPause)), e.total.doubts()
+	pauses := slices.Contains(e.cfg.faults, FaultPause)
+	failures, warnings := e.total.gaps(allSeeds, pauses), e.total.doubts()
+	if allSeeds && pauses {
+		steady, others := e.writeGaps()
+		failures, warnings = append(failures, steady...), append(warnings, others...)
+	}
 	if allSeeds {
 		warnings = append(warnings, e.turns.leftOver(e.cfg)...)
 	}

@@ -83,6 +83,7 @@ import (
 func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...ExploreOption) {
 	t.Helper()
 	cfg := exploreConfig{firstSeed: 1, seeds: 30, duration: 3 * time.Minute, faults: allFaults(), stallCheck: stallCheck, reruns: maxReruns}
+	cfg.maxExtra = maxSeedsForWrites
 	for _, opt := range opts {
 		if opt == nil {
 			t.Fatal("testcluster: an option of Explore is nil")
@@ -160,6 +161,7 @@ type exploreConfig struct {
 	exempt     []lockcheck.Exemption
 	stallCheck time.Duration
 	reruns     int
+	maxExtra   int // seeds
 }
 
 func (c exploreConfig) validate() error {

@@ -61,6 +61,8 @@ func TestExploreChild(t *testing.T) {
 	t.Run("leak_with_check", exploring(leakWithCheck, brief(testcluster.WithoutReruns(), testcluster.WithFaults(testcluster.FaultLeaderCrash))...))
 	t.Run("late_steps", exploring(lateSteps, brief(testcluster.WithFaults(testcluster.FaultCut), testcluster.WithoutReruns())...))
 	t.Run("elusive_steps", briefly(elusiveSteps()))
+	t.Run("too_few_seeds", briefly(leading(fortySteps), testcluster.WithExtraSeeds(1)))
+	t.Run("write_in_first_run", briefly(writeInFirstRun()))
 	t.Run("log_seed", exploring(logSeed, testcluster.WithDuration(time.Second)))
 	t.Run("invariant", exploring(withInvariant(true, new(int)), opts...))
 	t.Run("grpc_bug", exploring(grpcScenario(true), opts...))

@@ -63,5 +63,8 @@ func WithStallCheck(d time.Duration) ExploreOption {
 	return func(c *exploreConfig) { c.stallCheck = d }
 }
 
+// WithExtraSeeds lowers the limit of the seeds that Explore adds.
+func WithExtraSeeds(n int) ExploreOption { return func(c *exploreConfig) { c.maxExtra = n } }
+
 // WithoutReruns saves the time that the reduction of a failure takes.
 func WithoutReruns() ExploreOption { return func(c *exploreConfig) { c.reruns = 0 } }

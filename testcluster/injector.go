@@ -48,6 +48,7 @@ type injection struct {
 	deliver   chan struct{} // closed when the steps that a pause has delayed may happen
 
 	// A replay needs the rest.
+	meets    bool // a pause ends when the successor has come to the same step
 	injector string
 	begun    time.Time
 	dice     rand.PCG // as they were after the strike
@@ -93,6 +94,10 @@ func (s *Scenario) injectFaults() {
 			second.replay()
 			return
 		}
+		if s.owed != nil {
+			second.payWrites(lostAnswer) // any other fault would keep the successor from its work
+			return
+		}
 		second.open(FaultKill)
 		second.sleepUpTo(s.cfg.duration / 2)
 		second.run(local)
@@ -101,12 +106,27 @@ func (s *Scenario) injectFaults() {
 		first.replay()
 		return
 	}
-	if t := first.chooseOwed(); t != nil {
+	if s.owed != nil {
+		first.payWrites(lateWrite)
+	} else if t := first.chooseOwed(); t != nil {
 		first.inject(target{t, aim{kind: FaultPause}}, time.Until(s.faultsEnd))
 	} else {
 		first.open(FaultPause)
 	}
 	first.run(kinds)
+	if s.owed != nil {
+		first.ensureFault()
+	}
+}
+
+// ensureFault is for a seed that has waited in vain, because the test's checks may expect a fault.
+func (in injector) ensureFault() {
+	in.mu.Lock()
+	none := len(in.struck) == 0
+	in.mu.Unlock()
+	if f := (&injection{kind: in.cfg.faults[0]}); none && !in.t.Failed() && in.strikeNow(f) {
+		in.complete(f)
+	}
 }
 
 // open begins with work that happens once, such as a migration, until all of it has had this kind of
@@ -138,11 +158,17 @@ func (in injector) run(kinds []Fault) {
 		case f.kind == FaultLostCommit && !aimed:
 			in.sleepUpTo(time.Second / 10) // without commits, it hardly takes time from the other faults
 			continue
-		case aimed && in.dice.IntN(5) > 0 && in.strikeAtStep(f, t, in.patience()), in.strikeNow(f):
+		case in.strikeAtAnyWrite(f), aimed && in.dice.IntN(5) > 0 && in.strikeAtStep(f, t, in.patience()), in.strikeNow(f):
 			in.complete(f)
 		}
 		in.sleepUpTo(10 * time.Second)
 	}
+}
+
+// strikeAtAnyWrite takes half of the faults. A pause comes before the write, and any other fault mostly after it.
+func (in injector) strikeAtAnyWrite(f *injection) bool {
+	a := aim{f.kind, f.kind != FaultPause && in.dice.IntN(4) > 0}
+	return in.dice.IntN(2) == 0 && in.strikeAtWrite(f, a, in.patience(), func(*turn) bool { return true })
 }
 
 // replay injects this injector's part of the script. Without the other faults, the run takes another
@@ -157,7 +183,7 @@ func (in injector) replay() {
 		} else {
 			time.Sleep(time.Until(old.begun) - time.Second/2) // a step that comes only once may be early
 		}
-		if f := (&injection{kind: old.kind}); in.strikeLike(f, old.at) {
+		if f := (&injection{kind: old.kind, meets: old.meets}); in.strikeLike(f, old.at) {
 			*in.source = old.dice
 			in.complete(f)
 		}
@@ -197,11 +223,16 @@ func (in injector) strikeAtStep(f *injection, t target, limit time.Duration) boo
 		t.aimed[t.aim]++
 		return true
 	}
-	in.absent[t.turn] = true
+	in.miss(t.turn, limit)
+	return false
+}
+
+// miss notes that a step has not come within limit. in.mu is held.
+func (in injector) miss(t *turn, limit time.Duration) {
+	in.absent[t] = true
 	if limit >= in.cfg.duration/5 { // the end of the faults has not cut the wait short
 		t.missed++
 	}
-	return false
 }
 
 func (in injector) strikeNow(f *injection) bool {
@@ -289,13 +320,25 @@ func (in injector) awaitWake(f *injection) {
 	ttl := in.longestTTL()
 	variant, skip := in.dice.IntN(4), in.dice.IntN(3)
 	in.cover(func(c *coverage) { c.outlasted = max(c.outlasted, ttl) })
-	in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
+	if f.meets {
+		variant = 0
+	}
+	wakes := func(at step) bool {
 		if at.after || at.process != f.successor {
 			return false
 		}
 		skip--
 		return variant < 2 && at.site == f.at.site || variant == 2 && skip < 0
-	})
+	}
+	if in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, wakes) {
+		return
+	}
+	in.mu.Lock()
+	mayMeet := f.meets && f.successor != nil && in.turns.get(f.at.site).repeats
+	in.mu.Unlock()
+	if mayMeet { // in a large service, the successor needs longer to come to the same step
+		in.awaitStep(in.cfg.period(), wakes)
+	}
 }
 
 func (in injector) rollOut(f *injection) {

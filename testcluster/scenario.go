@@ -136,7 +136,7 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 		s.t.Fatalf("testcluster: Run needs at least 1 process, not %d", n)
 	}
 	s.started.Store(true)
-	s.serve, s.ran, s.faultsEnd = serve, !s.t.Failed(), time.Now().Add(s.cfg.duration)
+	s.serve, s.ran, s.faultsEnd = serve, !s.t.Failed(), time.Now().Add(s.faultDuration())
 	defer s.watch()()
 	defer s.stopProcesses()
 	for index := range n {

@@ -82,7 +82,7 @@ func (s *Scenario) noteGrant(call *lockCall, lock *client.Lock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.granted = true
-	if call.ttl() <= max(markerTTL, s.cfg.duration) {
+	if !s.isMarker(call) {
 		s.ttl = max(s.ttl, call.ttl())
 	}
 	p, token := call.process, lock.Version

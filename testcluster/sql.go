@@ -69,6 +69,8 @@ func (p *Process) disconnectAtEnd(pool *sqldriver.Pool) {
 type sqlStepper struct {
 	process *Process
 	worked  bool               // the service has made a statement since the last Begin
+	fenced  bool               // package fence has made one
+	wrote   bool               // one of the service's may have written
 	checked *lockcheck.Session // nil without CheckLocks; the scenario's mutex guards it
 }
 
@@ -80,6 +82,33 @@ func (c *sqlStepper) EndTx() {
 	}
 }
 
+// classify says whether a step writes, and whether a fenced transaction protects it.
+func (c *sqlStepper) classify(at *step, op sqldriver.Operation) {
+	outsideTx := op.Commits && op.Name != sqldriver.Commit
+	if op.Name == sqldriver.Begin || outsideTx {
+		c.fenced, c.wrote = false, false
+	}
+	if at.site.minor {
+		c.fenced = op.Name != sqldriver.Begin && !op.Commits
+		return
+	}
+	changes := c.process.scenario.mayWrite(op.SQL)
+	c.wrote = c.wrote || changes
+	at.writes = changes || op.Name == sqldriver.Commit
+	at.exposed = at.writes && c.wrote && !c.fenced
+	c.fenced = c.fenced && !op.Commits
+}
+
+// mayWrite parses each text once.
+func (e *exploration) mayWrite(text string) bool {
+	writes, known := e.texts.Load(text)
+	if !known {
+		writes = sqldriver.MayWrite(text)
+		e.texts.Store(text, writes)
+	}
+	return writes.(bool)
+}
+
 func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, run func() ([]lockcheck.Statement, error)) error {
 	p := c.process
 	where := p.scenario.callers.here(op.Name)
@@ -88,6 +117,7 @@ func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, ru
 	}
 	c.worked = op.Name != sqldriver.Begin && (c.worked || !where.minor)
 	at := step{process: p, site: where, sql: op.SQL, commits: op.Commits && !where.minor}
+	c.classify(&at, op)
 	if err := at.await(ctx, abort); err != nil {
 		return err
 	}

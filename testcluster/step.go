@@ -55,6 +55,8 @@ func Step(ctx context.Context) error {
 	}
 	s := p.scenario
 	at := step{process: p, site: s.callers.here("")}
+	at.writes = !readingMethod.MatchString(at.site.name)
+	at.exposed = at.writes
 	if err := at.await(ctx, context.Background()); err != nil {
 		return err
 	}
@@ -90,7 +92,9 @@ func (at *step) await(ctx, abort context.Context) error {
 		}
 		select {
 		case <-at.delayed.deliver:
+			s.noteDelay(*at, false)
 		case <-abort.Done():
+			s.noteDelay(*at, true)
 			return abort.Err()
 		}
 	}
@@ -106,6 +110,8 @@ type step struct {
 
 	sql     string
 	commits bool
+	writes  bool         // it may change the store, or is a commit
+	exposed bool         // and no fenced transaction protects the change
 	grants  []*lockGrant // that were live when it began: those of its context, or else of its process
 	under   []*lockGrant // those of its context, with the innermost even if that has ended
 

@@ -3,7 +3,6 @@ package testcluster
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -24,8 +23,10 @@ type turn struct {
 	commits bool
 	delayed bool
 	aimed   map[aim]int
-	missed  int // how often it has not come for a fault
-	waits   int // how many extra seeds may still wait for it, if it comes without faults
+	missed  int  // how often it has not come for a fault
+	waits   int  // how many extra seeds may still wait for it, if it comes without faults
+	matters bool // it has come without a lock, or may write
+	writeTurn
 }
 
 type aim struct {
@@ -44,8 +45,11 @@ func (t target) tries() int { return t.aimed[t.aim] + t.missed }
 
 // isOwed reports whether a further seed may delay the step for the first time.
 func (t *turn) isOwed() bool {
-	return !t.delayed && len(t.first) > 0 && (t.waits > 0 || target{t, aim{kind: FaultPause}}.tries() < maxTries)
+	return t.lacksPause() && len(t.first) > 0 && (t.waits > 0 || target{t, aim{kind: FaultPause}}.tries() < maxTries)
 }
+
+// lacksPause is false for a query under a lock: a late read does no damage, unlike the write that follows it.
+func (t *turn) lacksPause() bool { return !t.delayed && t.matters }
 
 // turns lists the sites in the order in which they were found.
 type turns struct {
@@ -63,16 +67,18 @@ func newTurns() *turns {
 func (l *turns) get(at site) *turn {
 	if l.of[at] == nil {
 		l.of[at] = &turn{site: at, first: map[*baseline]time.Duration{}, aimed: map[aim]int{}}
+		l.of[at].due = map[*baseline]time.Duration{}
 		l.all = append(l.all, l.of[at])
 	}
 	return l.of[at]
 }
 
-// leftOver names the steps that no pause has delayed.
+// leftOver names the steps that no pause has delayed, except those that writeGaps names.
 func (l *turns) leftOver(cfg exploreConfig) (doubts []string) {
 	var names []string
+	pauses := slices.Contains(cfg.faults, FaultPause)
 	for _, t := range l.all {
-		if !t.delayed {
+		if t.lacksPause() && !(pauses && t.isGuarded()) {
 			names = append(names, t.site.String())
 		}
 	}
@@ -80,11 +86,11 @@ func (l *turns) leftOver(cfg exploreConfig) (doubts []string) {
 		return nil
 	}
 	cure := "Use more seeds or a longer WithDuration, unless they come only at a stop"
-	if !slices.Contains(cfg.faults, FaultPause) {
+	if !pauses {
 		cure = "Keep FaultPause among the faults"
 	}
 	return []string{fmt.Sprintf("no pause has delayed %d of the service's %d steps, so a missing token would pass there. %s:\n%s",
-		len(names), len(l.all)-1, cure, strings.Join(names, "\n"))}
+		len(names), len(l.all)-1, cure, listOfSites(names))}
 }
 
 // noteTurn records a step. s.mu is held.
@@ -102,7 +108,11 @@ func (s *Scenario) noteTurn(at step) {
 		t.repeats = true
 	}
 	t.commits = t.commits || at.commits
+	t.matters = t.matters || at.writes || at.sql == "" || len(s.guardsOf(at)) == 0
 	s.absent[t] = !t.repeats
+	if at.writes {
+		s.noteWrite(t, at)
+	}
 }
 
 // choose returns the target that has had the fewest faults of a kind, among those that may come in
@@ -134,7 +144,7 @@ func (in injector) chooseOwed() (best *turn) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, t := range in.turns.all {
-		if _, known := t.first[in.baseline]; known && in.extra && !t.delayed && t.waits > 0 && (best == nil || t.waits > best.waits) {
+		if _, known := t.first[in.baseline]; known && in.extra && t.lacksPause() && t.waits > 0 && (best == nil || t.waits > best.waits) {
 			best = t
 		}
 	}

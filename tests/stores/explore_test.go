@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,12 +28,19 @@ var (
 	childServer  = flag.String("explore.server", "", "internal: the database server of a child process")
 )
 
+// childCPU is the time that all child processes have used.
+var childCPU atomic.Int64
+
 // failInChild returns the output of a child process as an error, or nil if its tests pass.
 func failInChild(tb testing.TB, pattern, server string, seed int) error {
 	self, err := os.Executable()
 	must(tb, err)
-	out, err := exec.CommandContext(tb.Context(), self, "-test.run="+pattern, "-test.cpu=1", "-test.timeout=10m",
-		fmt.Sprint("-explore.child=", seed), "-explore.server="+server, fmt.Sprint("-explore.seeds=", *exploreSeeds)).CombinedOutput()
+	child := exec.CommandContext(tb.Context(), self, "-test.run="+pattern, "-test.cpu=1", "-test.timeout=10m",
+		fmt.Sprint("-explore.child=", seed), "-explore.server="+server, fmt.Sprint("-explore.seeds=", *exploreSeeds))
+	out, err := child.CombinedOutput()
+	if state := child.ProcessState; state != nil {
+		childCPU.Add(int64(state.UserTime() + state.SystemTime()))
+	}
 	if err == nil {
 		return nil
 	}

@@ -1,0 +1,100 @@
+package testcluster_test
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+func leading(work func(context.Context, int64) error) serveFunc {
+	return func(ctx context.Context, p *testcluster.Process) error {
+		return client.Lead(ctx, p.Client(), "leader", work, client.WithTTL(5*time.Second))
+	}
+}
+
+func fortySteps(ctx context.Context, _ int64) error {
+	return repeat(ctx, func() { _ = manySteps(ctx, func(int) {}) })
+}
+
+func TestWriteThatWasNeverLateIsAGap(t *testing.T) {
+	skipUnderRace(t)
+	out, failed := exploreInChild(t, "too_few_seeds", "default")
+	wantOutput(t, out, `no pause has delayed these writes past the end of their lock.*more seeds.*\n.*turns_test.go`)
+	if !failed || strings.Contains(out, "WARNING") {
+		t.Errorf("failed is %v:\n%s", failed, out)
+	}
+}
+
+func writeAtStop(ctx context.Context, _ int64) error {
+	_ = repeat(ctx, func() { _ = testcluster.Step(ctx) })
+	return testcluster.Step(ctx)
+}
+
+func TestExploreNamesAWriteThatItCannotReach(t *testing.T) {
+	skipUnderRace(t)
+	out, failed := exploreInChild(t, "write_in_first_run", "default", "-test.v")
+	wantOutput(t, out, `WARNING: no pause has delayed these writes past the end of their lock.*\n.*writes_test.go`)
+	if seeds := strings.Count(out, "--- PASS: TestExploreChild/write_in_first_run/"); failed || seeds > 1+3+3 {
+		t.Errorf("failed is %v after %d seeds:\n%s", failed, seeds, out)
+	}
+}
+
+// writeInFirstRun is like a migration of a database that the test does not create again.
+func writeInFirstRun() serveFunc {
+	var ran atomic.Bool
+	return leading(func(ctx context.Context, _ int64) error {
+		if !ran.Swap(true) {
+			_ = testcluster.Step(ctx)
+		}
+		return repeat(ctx, func() { _ = testcluster.Step(ctx) })
+	})
+}
+
+func TestExploreWaitsForAWriteThatComesAfterTheFaults(t *testing.T) {
+	skipUnderRace(t)
+	var late atomic.Bool
+	briefly(leading(func(ctx context.Context, _ int64) error {
+		elected := time.Now()
+		return repeat(ctx, func() {
+			if _ = testcluster.Step(ctx); time.Since(elected) < 3*time.Minute {
+				return
+			}
+			if begun := time.Now(); testcluster.Step(ctx) == nil && time.Since(begun) > time.Second {
+				late.Store(true)
+			}
+		})
+	}))(t)
+	if !late.Load() {
+		t.Error("no pause has delayed the write")
+	}
+}
+
+func TestExploreAcceptsWritesThatNoPauseOutlasts(t *testing.T) {
+	skipUnderRace(t)
+	t.Run("at a stop", briefly(leading(writeAtStop)))
+	t.Run("without pauses", briefly(lead, testcluster.WithFaults(testcluster.FaultKill)))
+	t.Run("beside a marker", briefly(func(ctx context.Context, p *testcluster.Process) error {
+		_, _ = client.Once(ctx, p.Client(), p.Name(), 24*time.Hour, oneStep)
+		return repeat(ctx, func() { _ = testcluster.Step(ctx) })
+	}))
+	t.Run("of the only process", exploring(func(_ *testing.T, s *testcluster.Scenario) { s.Run(1, lead) }, brief()...))
+	t.Run("after the recovery", exploring(func(_ *testing.T, s *testcluster.Scenario) {
+		var asked atomic.Bool
+		s.OnRecovered(func() {
+			asked.Store(true)
+			time.Sleep(10 * time.Second)
+		})
+		s.Run(2, leading(func(ctx context.Context, _ int64) error {
+			return repeat(ctx, func() {
+				if _ = testcluster.Step(ctx); asked.Load() {
+					_ = testcluster.Step(ctx)
+				}
+			})
+		}))
+	}, brief()...))
+}

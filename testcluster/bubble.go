@@ -31,6 +31,8 @@ const (
 type pulse struct {
 	now     atomic.Int64
 	running atomic.Bool // during Run
+	ended   sync.Map    // its keys are the labels of the processes that may leave goroutines behind
+	refused *refusals
 }
 
 func (p *pulse) beat() { p.now.Store(time.Now().UnixNano()) }
@@ -54,7 +56,7 @@ func runBubble(t *testing.T, pulse *pulse, interval time.Duration, test func(*te
 		case r == nil:
 		case strings.HasPrefix(fmt.Sprint(r), "deadlock:"):
 			all := inside()
-			leaked := slices.DeleteFunc(slices.Clone(all), bubbled.isUnstoppable)
+			leaked := slices.DeleteFunc(pulse.withoutEnded(slices.Clone(all)), bubbled.isUnstoppable)
 			if len(leaked) > 0 || len(all) == 0 {
 				t.Errorf("testcluster: these goroutines never end:\n%s", stacks(leaked))
 			} else {
@@ -99,12 +101,12 @@ func watchForStall(test string, inside func() []bubbled, pulse *pulse, interval 
 		waiting := stalledByMutex(all)
 		now := stacks(waiting)
 		if now != "" && last == [2]string{now, now} {
-			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n\n%s", test, causeOfMutexWait(waiting), now))
+			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n%v\n%s", test, causeOfMutexWait(waiting), pulse.refused, now))
 		}
 		last = [2]string{last[1], now}
 		if looks >= setupLooks || looks >= runLooks && running {
 			all = slices.DeleteFunc(all, func(g bubbled) bool { return strings.Contains(g.state, "(durable)") })
-			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n\n%s", test, causeOfStall(all), stacks(all)))
+			panic(fmt.Sprintf("testcluster: %s hangs, because virtual time stands still while %s.\n%v\n%s", test, causeOfStall(all), pulse.refused, stacks(all)))
 		}
 	}
 }
@@ -134,9 +136,10 @@ func causeOfStall(awake []bubbled) string {
 	some := matcher(awake)
 	switch {
 	case some(regexp.QuoteMeta(reflect.TypeFor[sqldriver.Pool]().PkgPath())):
-		return "a SQL call is blocked in the database. Commit or roll back open transactions on any sql.DB that was not opened with Process.OpenDB or Process.DialPostgreSQL"
+		return "a SQL call is blocked in the database. Commit or roll back open transactions on any pool from sql.Open, or open the test's pool with Scenario.OpenDB"
 	case some(`\[(IO wait|syscall)`):
-		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.DialPostgreSQL for pgxpool, Process.Listener and Process.Dial"
+		return "a goroutine waits for a real socket, pipe or system call. Use Process.OpenDB, Process.DialPostgreSQL for pgxpool, Process.Listener and Process.Dial. " +
+			"For the test's own statements, use Scenario.OpenDB or Scenario.DialPostgreSQL"
 	case some(`\[runn`):
 		return "a goroutine runs without ever waiting. Let its loop sleep, and end it with its context"
 	}

@@ -17,6 +17,7 @@ type exploration struct {
 	real    *sqldriver.RealTime
 	callers siteCache
 	texts   sync.Map // whether each SQL text may write
+	refused refusals
 	total   *coverage
 	turns   *turns
 	// The seeds take the start times of these in turn.
@@ -121,6 +122,7 @@ func (e *exploration) try(t *testing.T, tr *trial) (passed bool) {
 
 // run uses a goroutine, because synctest.Test ends that of its caller after a failure.
 func (e *exploration) run(t *testing.T, tr *trial) {
+	tr.pulse.refused = &e.refused
 	var caller sync.WaitGroup
 	defer caller.Wait()
 	caller.Go(func() {
@@ -152,6 +154,9 @@ func (e *exploration) reportGaps(t *testing.T) {
 	}
 	if allSeeds {
 		warnings = append(warnings, e.turns.leftOver(e.cfg)...)
+	}
+	if list := e.refused.String(); list != "" {
+		warnings = append(warnings, list)
 	}
 	if e.cfg.checkLocks && !e.total.compared {
 		warnings = append(warnings, nothingCompared)

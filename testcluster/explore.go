@@ -3,6 +3,8 @@ package testcluster
 import (
 	"errors"
 	"fmt"
+	"path"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -100,6 +102,8 @@ func Explore(t *testing.T, test func(t *testing.T, s *Scenario), opts ...Explore
 	}
 	prepareResolver(t.Context())
 	e := &exploration{cfg: cfg, test: test, real: sqldriver.StartRealTime(), total: newCoverage(), turns: newTurns()}
+	_, file, _, _ := runtime.Caller(1)
+	e.callers.home = path.Dir(file)
 	e.baselines = []*baseline{{start: cfg.start}}
 	defer e.real.Stop()
 	for i := 0; e.wantsSeed(i); i++ {

@@ -22,23 +22,51 @@ const (
 
 // httpNetwork connects the processes of a scenario, and its test.
 type httpNetwork struct {
-	hosts sync.Map // of *httpHost, by host and port
+	hosts  sync.Map // of *httpHost, by host and port
+	count  atomic.Uint32
+	known  sync.Map // its keys in httpAddrs
+	refuse func(who string, err error)
+}
+
+// httpAddrs has the httpAddr of each *net.TCPAddr of the running scenarios. Servers show nothing else
+// of a connection to their handlers.
+var httpAddrs sync.Map
+
+// httpAddrOf returns the zero value unless addr is one of a scenario.
+func httpAddrOf(addr any) (found httpAddr) {
+	if tcp, ok := addr.(*net.TCPAddr); ok {
+		known, _ := httpAddrs.Load(tcp)
+		found, _ = known.(httpAddr)
+	}
+	return found
+}
+
+// register gives addr a pointer of its own.
+func (n *httpNetwork) register(addr httpAddr) httpAddr {
+	addr.TCPAddr = new(*addr.TCPAddr)
+	httpAddrs.Store(addr.TCPAddr, addr)
+	n.known.Store(addr.TCPAddr, true)
+	return addr
+}
+
+func (n *httpNetwork) forget() {
+	for tcp := range n.known.Range {
+		httpAddrs.Delete(tcp)
+	}
 }
 
 // httpAddr is the address of a host. Package http puts it into the context of each request.
 type httpAddr struct {
-	hostPort string
-	process  *Process // nil for the test
+	*net.TCPAddr
+	process *Process // nil for the test
 	// testGone is nil, except at the server's end of a connection from the test. It is set when that closes it.
 	testGone *atomic.Bool
 }
 
-func (httpAddr) Network() string  { return "tcp" }
-func (a httpAddr) String() string { return a.hostPort }
-
 // httpHost is one end of the network, and its net.Listener.
 type httpHost struct {
 	network  *httpNetwork
+	name     string
 	addr     httpAddr
 	machine  *machine
 	client   *http.Client
@@ -48,16 +76,19 @@ type httpHost struct {
 	close, stopListening context.CancelFunc
 }
 
-func (n *httpNetwork) add(addr httpAddr, m *machine) *httpHost {
-	h := &httpHost{network: n, addr: addr, machine: m, incoming: make(chan net.Conn)}
+// add takes the addresses from 240.0.0.0/8, which no network routes. p is nil for the test.
+func (n *httpNetwork) add(name string, p *Process, m *machine) *httpHost {
+	i := n.count.Add(1) - 1
+	addr := n.register(httpAddr{TCPAddr: &net.TCPAddr{IP: net.IPv4(240, byte(i>>16), byte(i>>8), byte(i)), Port: 80}, process: p})
+	h := &httpHost{network: n, name: name, addr: addr, machine: m, incoming: make(chan net.Conn)}
 	h.life, h.close = context.WithCancel(context.Background())
 	h.listening, h.stopListening = context.WithCancel(h.life)
 	h.client = &http.Client{Transport: httpTransport{&http.Transport{DialContext: h.dial}}}
-	n.hosts.Store(addr.hostPort, h)
+	n.hosts.Store(addr.String(), h)
 	return h
 }
 
-func (h *httpHost) Addr() net.Addr { return h.addr }
+func (h *httpHost) Addr() net.Addr { return h.addr.TCPAddr }
 
 func (h *httpHost) Close() error {
 	h.stopListening()
@@ -75,14 +106,16 @@ func (h *httpHost) Accept() (net.Conn, error) {
 
 // dial waits until the server accepts, so a process that is still starting refuses nobody.
 func (h *httpHost) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	failed := func(err error) (net.Conn, error) {
-		return nil, &net.OpError{Op: "dial", Net: network, Addr: httpAddr{hostPort: address}, Err: err}
-	}
 	found, ok := h.network.hosts.Load(address)
 	if !ok {
-		return failed(fmt.Errorf("testcluster: no process has this address: %w", syscall.EHOSTUNREACH))
+		err := fmt.Errorf("testcluster: no process has this address: %s. Mock other services with an http.RoundTripper", address)
+		h.network.refuse(h.name, err)
+		return nil, &net.OpError{Op: "dial", Net: network, Err: fmt.Errorf("%w: %w", err, syscall.EHOSTUNREACH)}
 	}
 	server := found.(*httpHost)
+	failed := func(err error) (net.Conn, error) {
+		return nil, &net.OpError{Op: "dial", Net: network, Addr: server.Addr(), Err: err}
+	}
 	if !h.reaches(ctx, server) || server.listening.Err() != nil {
 		return failed(cmp.Or(ctx.Err(), error(syscall.ECONNREFUSED)))
 	}
@@ -91,6 +124,7 @@ func (h *httpHost) dial(ctx context.Context, network, address string) (net.Conn,
 	local := server.addr
 	if h.addr.process == nil {
 		local.testGone = new(atomic.Bool)
+		local = h.network.register(local)
 	}
 	select {
 	case server.incoming <- httpConn{serverEnd, local, h.addr, true}:
@@ -184,5 +218,5 @@ func (c httpConn) Close() error {
 	return c.Conn.Close()
 }
 
-func (c httpConn) LocalAddr() net.Addr  { return c.local }
-func (c httpConn) RemoteAddr() net.Addr { return c.remote }
+func (c httpConn) LocalAddr() net.Addr  { return c.local.TCPAddr }
+func (c httpConn) RemoteAddr() net.Addr { return c.remote.TCPAddr }

@@ -18,7 +18,8 @@ const (
 	// killed process fail, its connections break, and it releases nothing.
 	FaultKill Fault = "kill"
 	// FaultCut disconnects a process from the cluster for up to two TTLs, and blocks HTTP requests
-	// to and from it. Its store operations (see [Step]) still succeed.
+	// to and from it. Its store operations (see [Step]) still succeed, but it loses the
+	// notifications of PostgreSQL (see [Process.DialPostgreSQL]).
 	FaultCut Fault = "network cut"
 	// FaultLostAnswers drops the responses to a process's lock calls, and the HTTP responses that
 	// it sends and receives, for up to two TTLs. The requests still take effect.
@@ -269,10 +270,13 @@ func (in injector) strike(f *injection, at step) bool {
 		p.kill()
 	case FaultCut:
 		p.locks.Cut()
+		if p.dialer != nil && p.dialer.BreakListeners() {
+			p.storeFailed = true
+		}
 	case FaultLostAnswers:
 		p.locks.DropAnswers()
 	case FaultLostCommit:
-		p.lostCommit = true
+		p.storeFailed = true
 	}
 	return true
 }

@@ -21,6 +21,9 @@ const (
 
 func (e *exploration) report(t *testing.T, failed *trial) {
 	t.Logf("testcluster: seed %d has failed.", failed.seed)
+	if list := e.refused.String(); list != "" {
+		t.Log("testcluster: " + list)
+	}
 	r := reduction{exploration: e, t: t, smallest: failed, begun: time.Now()}
 	if failed.ran && len(failed.struck) > 0 {
 		t.Log("testcluster: rerunning it with fewer faults. Each rerun that fails prints its errors.")

@@ -41,18 +41,21 @@ type Scenario struct {
 	cluster  *Cluster
 	sessions *sqldriver.Sessions
 	network  httpNetwork
-	outside  *httpHost // the test's own
+	outside  *httpHost       // the test's own
+	dialer   *sqldriver.Pool // the test's own
 
-	started atomic.Bool
-	serve   func(context.Context, *Process) error
-	loads   []func(context.Context)
-	checks  []func()
-	exits   sync.WaitGroup
-	ofTest  sync.Map // by goroutine: true for the test's own, false for the first of a process
-	cycle   atomic.Pointer[waitCycle]
+	started   atomic.Bool
+	serve     func(context.Context, *Process) error
+	loads     []func(context.Context)
+	checks    []func()
+	exits     sync.WaitGroup
+	ofTest    sync.Map // by goroutine: true for the test's own, false for the first of a process
+	refusedTo sync.Map // what the timeline has of the refusals
+	cycle     atomic.Pointer[waitCycle]
 
-	invariants []func() error
-	checking   sync.Mutex // held during them
+	invariants  []func() error
+	checking    sync.Mutex // held during them
+	inInvariant atomic.Bool
 
 	mu        sync.Mutex
 	processes []*Process         // all that were ever started
@@ -85,7 +88,12 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 		s.covered = newCoverage()
 	}
 	s.cluster = New(&clusterTB{TB: t}, 3, WithSeed(s.seed), func(c *Cluster) { c.tick = scenarioTick })
-	s.outside = s.network.add(httpAddr{hostPort: "test.invalid:80"}, newMachine())
+	s.network.refuse = s.refuse
+	s.outside = s.network.add(testName, nil, newMachine())
+	s.dialer = s.sessions.NewDialer(s.testAsOwner())
+	t.Cleanup(s.network.forget)
+	t.Cleanup(s.sessions.Wait)
+	t.Cleanup(s.dialer.Disconnect)
 	t.Cleanup(s.outside.close)
 	return s
 }
@@ -111,7 +119,8 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 // restarted. The result of a killed process is ignored.
 //
 // The test fails if serve returns any other error (but see [WithRestarts]), panics, leaks a
-// goroutine, or has not returned 5 minutes after ctx was cancelled. It also fails if no lock was
+// goroutine, or has not returned 5 minutes after ctx was cancelled. A process may leave goroutines
+// behind if it is killed, is restarted after an error, or is replaced during its start. The test also fails if no lock was
 // ever granted. A fault of another process can delay a graceful stop. So during a fault and for two
 // TTLs after it, a stop may take longer, or return any error. A rolling restart does not count as a
 // fault for this rule. The work must also resume after the faults; see [Explore].
@@ -293,6 +302,7 @@ func (s *Scenario) stopProcesses() {
 		p.service.cancel()
 	}
 	s.exits.Wait()
+	s.noteEnds()
 	s.sessions.Wait()
 }
 

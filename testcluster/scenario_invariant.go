@@ -10,8 +10,8 @@ import (
 // SELECT, and after the operation of each [Step]. The first error fails the test. The timeline then
 // ends there, and shows the last statements of the processes involved.
 //
-// check must not wait in virtual time. It may use a pool of the test's own, from sql.Open, and call
-// a fake store with t.Context().
+// check must not wait in virtual time. It may use a pool of the test's own, from [Scenario.OpenDB] or sql.Open,
+// and call a fake store with t.Context().
 func (s *Scenario) Invariant(check func() error) {
 	s.t.Helper()
 	s.requireSetup("Invariant", check != nil)
@@ -28,6 +28,8 @@ func (s *Scenario) checkInvariants(after step) {
 	checker.Go(func() {
 		s.checking.Lock()
 		defer s.checking.Unlock()
+		s.inInvariant.Store(true) // a slow query must not count as blocked
+		defer s.inInvariant.Store(false)
 		s.ofTest.Store(ownGoroutine(), true)
 		defer s.ofTest.Delete(ownGoroutine())
 		for _, check := range s.invariants {

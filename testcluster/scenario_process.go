@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"runtime/pprof"
 	"sync/atomic"
 	"time"
 
@@ -21,21 +22,25 @@ const restartDelay = time.Second
 // Process is one run of a service in a Scenario, from its start to its stop or kill.
 // Its methods may be called concurrently.
 type Process struct {
-	scenario *Scenario
-	name     string
-	index    int
-	locks    *processClient
-	host     *httpHost
-	service  *service
-	exited   chan struct{} // closed when its function has returned, and its client is closed
-	replaced atomic.Bool
+	scenario  *Scenario
+	name      string
+	index     int
+	locks     *processClient
+	host      *httpHost
+	service   *service
+	exited    chan struct{} // closed when its function has returned, and its client is closed
+	label     string        // of its goroutines
+	replaced  atomic.Bool
+	hasLocked atomic.Bool // it has asked for a lock
 
 	// The scenario's mutex guards the rest.
-	dice       *rand.Rand
-	fault      *injection // the one that it suffers, or nil
-	lostCommit bool
-	dialer     *sqldriver.Pool // nil before DialPostgreSQL
-	*past                      // a pointer keeps Process comparable
+	dice        *rand.Rand
+	fault       *injection      // the one that it suffers, or nil
+	storeFailed bool            // a fault has broken a connection to the database
+	failed      bool            // it has returned an error, and is restarted
+	lifetime    time.Duration   // until it was told to stop
+	dialer      *sqldriver.Pool // nil before DialPostgreSQL
+	*past                       // a pointer keeps Process comparable
 }
 
 // past is what a process has done.
@@ -56,9 +61,10 @@ func (p *Process) Index() int { return p.index }
 func (p *Process) Client() client.Client { return p.locks }
 
 // Addr returns the host and port of Listener. A restarted process has a new address.
-func (p *Process) Addr() string { return p.host.addr.hostPort }
+func (p *Process) Addr() string { return p.host.addr.String() }
 
-// Listener returns an in-memory listener for Addr. If an http.Server or grpc.Server serves it, the
+// Listener returns an in-memory listener for Addr. Its address and those of its connections are a
+// *net.TCPAddr, with a reserved IP address that only the scenario's own clients can reach. If an http.Server or grpc.Server serves it, the
 // contexts of its requests can be passed to [Step]. The listener and its connections are closed
 // when the process exits.
 func (p *Process) Listener() net.Listener { return p.host }
@@ -93,9 +99,9 @@ func processOf(ctx context.Context) *Process {
 
 // serverAddrOf returns the local address of the connection that has brought a request.
 func serverAddrOf(ctx context.Context) httpAddr {
-	addr, _ := ctx.Value(http.LocalAddrContextKey).(httpAddr)
+	addr := httpAddrOf(ctx.Value(http.LocalAddrContextKey))
 	if caller, ok := peer.FromContext(ctx); ok && addr.process == nil {
-		addr, _ = caller.LocalAddr.(httpAddr)
+		addr = httpAddrOf(caller.LocalAddr)
 	}
 	return addr
 }
@@ -110,13 +116,15 @@ func (s *Scenario) startProcess(index int, note string) {
 	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
 	p.past = &past{firstSteps: map[*turn]time.Duration{}, grants: map[int64]*lockGrant{}}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
-	p.host = s.network.add(httpAddr{hostPort: name + ".invalid:80", process: p}, p.locks.machine)
-	p.service = newService(context.WithValue(context.Background(), processKey{}, p), s.t, "process "+name)
+	p.host = s.network.add(name, p, p.locks.machine)
+	ctx, label := newLabel(context.WithValue(context.Background(), processKey{}, p))
+	p.service, p.label = newService(ctx, s.t, "process "+name), label
 	p.service.disturbedSince = s.disturbedSince
 	s.processes = append(s.processes, p)
 	s.timeline.add(event{who: name, text: note})
 	go p.service.run(func(ctx context.Context) error {
 		s.ofTest.Store(ownGoroutine(), false)
+		pprof.SetGoroutineLabels(ctx)
 		p.delay(callLatency)
 		return p.supervise(s.serve(ctx, p))
 	})
@@ -138,9 +146,10 @@ func (p *Process) supervise(err error) error {
 	switch {
 	case err == nil || p.stopping() || s.phase != faulting && s.phase != recovering:
 		return err
-	case !s.cfg.restarts && !p.lostCommit: // a service may well exit when its database fails
+	case !s.cfg.restarts && !p.storeFailed: // a service may well exit when its database fails
 		return fmt.Errorf("%w (if a supervisor restarts your service, use WithRestarts)", err)
 	}
+	p.failed = true
 	s.timeline.add(event{who: p.name, text: fmt.Sprintf("exits with the error %.200q", err)})
 	s.exits.Go(func() {
 		<-p.exited
@@ -153,7 +162,9 @@ func (p *Process) supervise(err error) error {
 // exit cleans up after the process, whatever ends it.
 func (p *Process) exit() {
 	defer close(p.exited)
+	begun := time.Now()
 	<-p.service.ctx.Done()
+	p.noteLifetime(begun)
 	p.service.stop()
 	p.locks.machine.stand()
 	p.host.close()

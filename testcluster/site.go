@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"fmt"
 	"path"
+	"path/filepath"
 	"reflect"
 	"runtime"
 	"runtime/debug"
@@ -21,6 +22,7 @@ const modulePath = "github.com/raftlock/raftlock/"
 type site struct {
 	name  string    // of the store's method, or of the SQL operation
 	lines [3]string // the innermost callers in the service, as file:line
+	dirs  [3]string // of their files
 	// minor marks a step that only prepares the service's own, such as a token check of fence.DB.
 	// Faults do not aim at it.
 	minor bool
@@ -50,7 +52,10 @@ type callStack struct {
 }
 
 // siteCache resolves each call stack once.
-type siteCache struct{ sites sync.Map }
+type siteCache struct {
+	home  string // the directory of the test's file
+	sites sync.Map
+}
 
 // here returns the site from which its caller was called.
 func (c *siteCache) here(operation string) site {
@@ -65,7 +70,7 @@ func (c *siteCache) here(operation string) site {
 		frame, more = all.Next()
 		frames = append(frames, frame)
 	}
-	found := siteOf(operation, frames)
+	found := siteOf(operation, frames).seenFrom(c.home)
 	c.sites.Store(stack, found)
 	return found
 }
@@ -81,7 +86,24 @@ func siteOf(operation string, frames []runtime.Frame) site {
 		frames = slices.DeleteFunc(frames, func(f runtime.Frame) bool { return !inService(f) })
 	}
 	for i, f := range frames[:min(len(frames), len(s.lines))] {
-		s.lines[i] = fmt.Sprint(path.Base(f.File), ":", f.Line)
+		s.dirs[i], s.lines[i] = path.Dir(f.File), fmt.Sprint(path.Base(f.File), ":", f.Line)
+	}
+	return s
+}
+
+// seenFrom turns the names of files into paths from home, so that files of one name differ.
+// A library's file gets the name of its directory.
+func (s site) seenFrom(home string) site {
+	for i, dir := range s.dirs {
+		if dir == "" {
+			break
+		}
+		if s.inLibrary {
+			dir = path.Base(dir)
+		} else if relative, err := filepath.Rel(home, dir); err == nil {
+			dir = filepath.ToSlash(relative)
+		}
+		s.lines[i] = path.Join(dir, s.lines[i])
 	}
 	return s
 }

@@ -26,3 +26,17 @@ func TestSiteNamesTheService(t *testing.T) {
 		}
 	}
 }
+
+func TestSiteTellsFilesOfOneNameApart(t *testing.T) {
+	in := func(dir string) runtime.Frame {
+		return runtime.Frame{Function: "shop.save", File: "example.com/shop/" + dir + "db.go", Line: 3}
+	}
+	for want, frames := range map[string][]runtime.Frame{
+		"Exec (../run/db.go:3, from db.go:3)":  {in("run/"), in("daemon/")},
+		"Exec (jobs/db.go:3, from ../db.go:3)": {in("daemon/jobs/"), in("")},
+	} {
+		if got := siteOf(sqldriver.Exec, frames).seenFrom("example.com/shop/daemon"); got.String() != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+}

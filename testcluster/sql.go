@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
@@ -37,7 +38,9 @@ func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
 	}
 	pool, err := s.sessions.Open(p.poolOwner(driverName, dataSource), driverName, dataSource)
 	if err != nil {
-		return nil, fmt.Errorf("testcluster: open the database: %w", err)
+		err = fmt.Errorf("testcluster: open the database: %w", err)
+		s.refuse(p.name, err)
+		return nil, err
 	}
 	db := sql.OpenDB(pool)
 	s.exits.Go(func() {
@@ -55,7 +58,32 @@ func (p *Process) poolOwner(driverName, dataSource string) sqldriver.Process {
 		NewStepper: func() sqldriver.Stepper {
 			return &sqlStepper{process: p, checked: p.scenario.newCheckedSession(driverName, dataSource)}
 		},
-		Backoff: func() { p.delay(stepLatency) },
+		Backoff:       newBackoff(),
+		Refuse:        func(err error) { p.scenario.refuse(p.name, err) },
+		Frozen:        p.locks.machine.paused,
+		LosesListener: p.losesListener,
+		StopsTime:     func() bool { return false },
+	}
+}
+
+// newBackoff returns a function that sleeps only in a loop that does not sleep itself. The listener of
+// lib/pq connects under a mutex, during which a sleep would stop virtual time.
+func newBackoff() func() {
+	const freeCalls = 8 // at one instant
+	var mu sync.Mutex
+	var last time.Time
+	var calls int
+	return func() {
+		mu.Lock()
+		if !last.Equal(time.Now()) {
+			last, calls = time.Now(), 0
+		}
+		calls++
+		spins := calls > freeCalls
+		mu.Unlock()
+		if spins {
+			time.Sleep(freeCalls * stepLatency)
+		}
 	}
 }
 

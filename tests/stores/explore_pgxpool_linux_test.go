@@ -41,8 +41,6 @@ func checkProtocol(ctx context.Context, t *testing.T, pool *pgxpool.Pool) error 
 	}
 	wantErr(t, pool.SendBatch(ctx, &batch).Close(), nil)
 	wantText(t, pool.QueryRow(ctx, "SELECT missing FROM account").Scan(), "missing")
-	_, err := pool.Exec(ctx, "LISTEN news")
-	wantText(t, err, "does not support LISTEN")
 
 	tx, err := pool.Begin(ctx)
 	if err != nil {

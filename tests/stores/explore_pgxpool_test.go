@@ -109,6 +109,9 @@ func TestExplorePgxpool(t *testing.T) {
 		t.Run(name, onPool(server, depositing(work), testcluster.CheckLocks(), testcluster.WithSeeds(1, max(2, *exploreSeeds)),
 			testcluster.WithFaults(testcluster.FaultPause, testcluster.FaultKill, testcluster.FaultLostCommit)))
 	}
+	t.Run("listen", func(t *testing.T) { checkListeners(t, server) })
+	t.Run("workload", func(t *testing.T) { checkWorkload(t, server) })
+	t.Run("refusals", func(t *testing.T) { checkRefusals(t, server) })
 	t.Run("no_token", func(t *testing.T) {
 		unfenced := func(d pooled, ctx context.Context, _ int64) error { return addOneWithPgx(ctx, d.pool) }
 		wantFailure(t, server, "(?s)"+lostDeposit+`.*STALE step Exec \(explore_pgxpool_test.go.*UPDATE account`,

@@ -58,9 +58,13 @@ func (c *conn) step(ctx context.Context, operation string, st *lockcheck.Stateme
 		if c.sessionLocks || operation == Begin {
 			c.mayLock()
 		}
+		if listens.MatchString(query) {
+			c.pool.process.Refuse(errListenOnPool)
+		}
 		if err := c.call(ctx, work); err != nil {
 			return nil, err
 		}
+		c.group.noteOperation(op)
 		return []lockcheck.Statement{*st}, nil
 	})
 	if errors.Is(err, ErrBroken) {

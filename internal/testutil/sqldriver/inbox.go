@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"time"
 )
 
 // inbox has the bytes that a socket has received. Its reader waits in virtual time.
@@ -29,8 +30,9 @@ func (b *inbox) change(change func()) {
 	b.changed = make(chan struct{})
 }
 
-// read returns what has arrived, even after a deadline or the end of the process.
-func (b *inbox) read(buffer []byte, expired, life context.Context) (int, error) {
+// read returns what has arrived, even after a deadline or the end of the process. Before it waits, it
+// calls fetch, which may add something, and says when it wants to be called again.
+func (b *inbox) read(buffer []byte, expired, life context.Context, fetch func() (<-chan struct{}, <-chan time.Time)) (int, error) {
 	for {
 		b.mu.Lock()
 		n, _ := b.unread.Read(buffer)
@@ -42,8 +44,11 @@ func (b *inbox) read(buffer []byte, expired, life context.Context) (int, error) 
 		case closed:
 			return 0, io.EOF
 		}
+		event, timer := fetch()
 		select {
 		case <-changed:
+		case <-event:
+		case <-timer:
 		case <-expired.Done():
 			return 0, os.ErrDeadlineExceeded
 		case <-life.Done():

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,9 +24,7 @@ const maxStartup = 10_000
 var (
 	errProtocol = errors.New("testcluster: DialPostgreSQL understands only PostgreSQL's protocol without TLS: set sslmode=disable, or use OpenDB")
 	errFlush    = errors.New("testcluster: DialPostgreSQL does not support a pipeline that is flushed without a Sync: use a batch")
-	errListen   = errors.New("testcluster: DialPostgreSQL does not support LISTEN, because notifications come in real time: poll in the test")
-
-	listens = regexp.MustCompile(`(?i)^\s*listen\b`)
+	errTLS      = errors.New("testcluster: DialPostgreSQL declines TLS, and the client has not connected without it: set sslmode=disable")
 )
 
 // request is what a client has sent with one write.
@@ -44,6 +41,7 @@ type request struct {
 // frontend follows the messages of a client.
 type frontend struct {
 	started  bool
+	synced   bool // it has left no request unfinished
 	partial  []byte
 	prepared map[string]string
 	portals  map[string]lockcheck.Statement
@@ -108,9 +106,7 @@ func (f *frontend) add(r *request, kind byte, body *fields) error {
 	case 'X':
 		r.terminates = true
 	}
-	if n := len(r.statements); n > 0 && listens.MatchString(r.statements[n-1].SQL) {
-		return errListen
-	}
+	f.synced = strings.IndexByte("QScf", kind) >= 0
 	return nil
 }
 

@@ -8,6 +8,8 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"sync"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
 )
@@ -43,7 +45,14 @@ type Stepper interface {
 type Process struct {
 	Life       context.Context
 	NewStepper func() Stepper
-	Backoff    func() // after a failure to connect, because a retry loop must let virtual time pass
+	Backoff    func()      // after a failure that is no step, because a retry loop must let virtual time pass
+	Refuse     func(error) // is told what the pool cannot do
+	// Frozen returns what is closed when the process runs again, or nil while it does.
+	Frozen func() <-chan struct{}
+	// LosesListener is asked at each LISTEN, and breaks its connection by returning true.
+	LosesListener func() bool
+	// StopsTime reports whether a blocked call must wait in real time for now.
+	StopsTime func() bool
 }
 
 // Pool is a connector on top of a second pool, which lives outside of the bubble. So
@@ -52,6 +61,9 @@ type Pool struct {
 	process  Process
 	sessions *Sessions
 	real     *sql.DB
+
+	listeners              sync.Map // its keys are the sockets that listen
+	declinedTLS, connected atomic.Bool
 }
 
 // Open is like sql.Open. The caller must call Disconnect, and then Shutdown.

@@ -23,8 +23,9 @@ const (
 
 // Sessions are the database connections of a scenario's processes.
 type Sessions struct {
-	real    *RealTime
-	closing sync.WaitGroup
+	real      *RealTime
+	closing   sync.WaitGroup
+	committed signal
 
 	mu       sync.Mutex
 	all      []*session
@@ -65,6 +66,9 @@ func (g *Sessions) open(p *Pool) *session {
 
 // Disconnect rolls back and closes the connections of the pool.
 func (p *Pool) Disconnect() {
+	if p.declinedTLS.Load() && !p.connected.Load() {
+		p.process.Refuse(errTLS)
+	}
 	g := p.sessions
 	g.mu.Lock()
 	all := slices.Clone(g.all)
@@ -101,7 +105,7 @@ func (s *session) callNow(work func() error) (result error) {
 func (s *session) await(statement, tx, life context.Context, done <-chan struct{}) error {
 	for limit, pause := blockedAfter, firstRecheck; !s.group.real.await(done, limit); limit = recheckFor {
 		unlocked := s.blocker()
-		if unlocked == nil {
+		if unlocked == nil || s.pool.process.StopsTime() {
 			continue
 		}
 		select {

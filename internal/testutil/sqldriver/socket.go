@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/testutil/lockcheck"
@@ -35,7 +36,11 @@ type socket struct {
 	stepper       Stepper
 	local, remote net.Addr
 
-	// Only Write uses these, and its calls.
+	listening atomic.Bool
+
+	// Whoever has busy may use these, and so may its calls. Only a Write waits for it, and only in real
+	// time: a client makes one Write at a time, and the fetching of notifications takes no virtual time.
+	busy         sync.Mutex
 	client       frontend
 	server       backend
 	sessionLocks bool // a statement has matched advisory
@@ -49,16 +54,17 @@ func (g *Sessions) NewDialer(p Process) *Pool { return &Pool{process: p, session
 
 // Dial connects to PostgreSQL. It takes no virtual time.
 func (p *Pool) Dial(network, address string) (net.Conn, error) {
-	s := &socket{session: p.sessions.open(p), stepper: p.process.NewStepper(), inbox: newInbox()}
-	err := ErrDead
-	if p.process.Life.Err() == nil {
-		err = s.callNow(func() (err error) {
-			if s.raw, err = net.DialTimeout(network, address, dialTimeout); err == nil {
-				s.local, s.remote, s.server.from = s.raw.LocalAddr(), s.raw.RemoteAddr(), bufio.NewReader(s.raw)
-			}
-			return err
-		})
+	if p.process.Life.Err() != nil {
+		p.process.Backoff()
+		return nil, ErrDead
 	}
+	s := &socket{session: p.sessions.open(p), stepper: p.process.NewStepper(), inbox: newInbox()}
+	err := s.callNow(func() (err error) {
+		if s.raw, err = net.DialTimeout(network, address, dialTimeout); err == nil {
+			s.local, s.remote, s.server.from = s.raw.LocalAddr(), s.raw.RemoteAddr(), bufio.NewReader(s.raw)
+		}
+		return err
+	})
 	if err != nil {
 		s.close()
 		p.process.Backoff()
@@ -76,11 +82,19 @@ func (s *socket) Write(data []byte) (int, error) {
 	case expired.Err() != nil:
 		return 0, os.ErrDeadlineExceeded
 	}
+	s.busy.Lock()
+	defer s.busy.Unlock()
 	r, err := s.client.parse(data)
+	if s.client.started {
+		s.pool.connected.Store(true)
+	}
 	var a answer
 	switch {
 	case err != nil:
+		s.pool.process.Refuse(err)
+		s.pool.process.Backoff()
 	case r.encrypts:
+		s.pool.declinedTLS.Store(true)
 		a.data = []byte("N")
 	case r.terminates:
 		a.err = io.EOF
@@ -99,6 +113,10 @@ func (s *socket) Write(data []byte) (int, error) {
 
 func (s *socket) send(expired context.Context, r request) (answer, error) {
 	op, isStep := operationOf(r.statements, s.server.inTx)
+	if err := s.noteListen(op.SQL); err != nil {
+		s.pool.process.Backoff()
+		return answer{}, err
+	}
 	if !isStep {
 		return s.exchange(expired, r, r.prepares)
 	}
@@ -115,6 +133,7 @@ func (s *socket) send(expired context.Context, r request) (answer, error) {
 		if a, err = s.exchange(expired, r, true); err != nil {
 			return nil, err
 		}
+		s.group.noteOperation(op)
 		return a.succeeded(r), nil
 	})
 	if err != nil {
@@ -165,8 +184,8 @@ func operationOf(statements []lockcheck.Statement, inTx bool) (op Operation, isS
 	text := strings.Join(texts, "; ")
 	isWrite := func(text string) bool { return !selects.MatchString(text) }
 	switch {
-	case cleansUp.MatchString(text):
-		return op, false
+	case cleansUp.MatchString(text), subscribes.MatchString(text):
+		return Operation{SQL: text}, false
 	case begins.MatchString(text):
 		return Operation{Name: Begin}, true
 	case commits.MatchString(text):
@@ -178,10 +197,11 @@ func operationOf(statements []lockcheck.Statement, inTx bool) (op Operation, isS
 }
 
 func (s *socket) Read(buffer []byte) (int, error) {
-	return s.inbox.read(buffer, s.readDeadline.context(), s.pool.process.Life)
+	return s.inbox.read(buffer, s.readDeadline.context(), s.pool.process.Life, s.fetchNotifications)
 }
 
 func (s *socket) Close() error {
+	s.pool.listeners.Delete(s)
 	s.close()
 	s.inbox.close()
 	s.readDeadline.set(time.Time{})

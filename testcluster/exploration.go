@@ -40,8 +40,8 @@ type trial struct {
 	seed     uint64
 	script   []*injection
 	baseline *baseline
-	extra    bool    // the seed is beyond those of WithSeeds
-	owed     []*turn // the writes for which it was added
+	extra    bool  // the seed is beyond those of WithSeeds
+	debt     *debt // nil for most seeds
 
 	timeline timeline
 	pulse    pulse
@@ -53,7 +53,7 @@ type trial struct {
 // wantsSeed reports whether the seed with index i gets a subtest. If -run has left out earlier ones,
 // it may select any.
 func (e *exploration) wantsSeed(i int) bool {
-	lacksWrites := func(b *baseline) bool { return e.owedWrites(b, i-e.cfg.seeds) != nil }
+	lacksWrites := func(b *baseline) bool { return e.debtOf(i, b) != nil }
 	switch {
 	case i < e.cfg.seeds:
 		return true
@@ -88,17 +88,12 @@ func (e *exploration) exploreUpTo(t *testing.T, last int) {
 }
 
 func (e *exploration) trySeed(t *testing.T, tr *trial) {
-	if tr.extra {
-		tr.owed = e.owedWrites(tr.baseline, e.next-e.cfg.seeds)
+	tr.debt = e.debtOf(e.next, tr.baseline)
+	if tr.debt != nil {
+		defer tr.debt.noteIdle(tr.debt.paid())
 	}
-	before := e.progress(tr.owed)
 	if e.try(t, tr) && tr.ran {
 		e.seedsRun++
-	}
-	if e.progress(tr.owed) == before {
-		for _, write := range tr.owed {
-			write.idleSeeds++
-		}
 	}
 }
 

@@ -49,7 +49,7 @@ type injection struct {
 	deliver   chan struct{} // closed when the steps that a pause has delayed may happen
 
 	// A replay needs the rest.
-	meets    bool // a pause ends when the successor has come to the same step
+	first    bool // no such fault has struck its exposed write before
 	injector string
 	begun    time.Time
 	dice     rand.PCG // as they were after the strike
@@ -95,9 +95,8 @@ func (s *Scenario) injectFaults() {
 			second.replay()
 			return
 		}
-		if s.owed != nil {
-			second.payWrites(lostAnswer) // any other fault would keep the successor from its work
-			return
+		if s.debt != nil {
+			return // a second fault would keep the successor from its work
 		}
 		second.open(FaultKill)
 		second.sleepUpTo(s.cfg.duration / 2)
@@ -107,15 +106,15 @@ func (s *Scenario) injectFaults() {
 		first.replay()
 		return
 	}
-	if s.owed != nil {
-		first.payWrites(lateWrite)
+	if s.debt != nil {
+		first.payDebt()
 	} else if t := first.chooseOwed(); t != nil {
 		first.inject(target{t, aim{kind: FaultPause}}, time.Until(s.faultsEnd))
 	} else {
 		first.open(FaultPause)
 	}
 	first.run(kinds)
-	if s.owed != nil {
+	if s.debt != nil {
 		first.ensureFault()
 	}
 }
@@ -184,7 +183,7 @@ func (in injector) replay() {
 		} else {
 			time.Sleep(time.Until(old.begun) - time.Second/2) // a step that comes only once may be early
 		}
-		if f := (&injection{kind: old.kind, meets: old.meets}); in.strikeLike(f, old.at) {
+		if f := (&injection{kind: old.kind, first: old.first}); in.strikeLike(f, old.at) {
 			*in.source = old.dice
 			in.complete(f)
 		}
@@ -324,7 +323,7 @@ func (in injector) awaitWake(f *injection) {
 	ttl := in.longestTTL()
 	variant, skip := in.dice.IntN(4), in.dice.IntN(3)
 	in.cover(func(c *coverage) { c.outlasted = max(c.outlasted, ttl) })
-	if f.meets {
+	if f.first {
 		variant = 0
 	}
 	wakes := func(at step) bool {
@@ -334,14 +333,18 @@ func (in injector) awaitWake(f *injection) {
 		skip--
 		return variant < 2 && at.site == f.at.site || variant == 2 && skip < 0
 	}
-	if in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, wakes) {
-		return
-	}
+	met := false // the successor has made the same step
+	woken := in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
+		met = met || at.process == f.successor && at.site == f.at.site
+		return wakes(at)
+	})
 	in.mu.Lock()
-	mayMeet := f.meets && f.successor != nil && in.turns.get(f.at.site).repeats
+	mayMeet := !woken && !met && f.at.exposed && !f.at.after && f.successor != nil && in.turns.get(f.at.site).repeats
 	in.mu.Unlock()
-	if mayMeet { // in a large service, the successor needs longer to come to the same step
-		in.awaitStep(in.cfg.period(), wakes)
+	if mayMeet { // a late write does damage where the successor works too, and in a large service that takes longer
+		in.awaitStep(in.cfg.period(), func(at step) bool {
+			return at.process != f.at.process && at.site == f.at.site && at.after == (variant == 3)
+		})
 	}
 }
 

@@ -67,7 +67,7 @@ func newTurns() *turns {
 func (l *turns) get(at site) *turn {
 	if l.of[at] == nil {
 		l.of[at] = &turn{site: at, first: map[*baseline]time.Duration{}, aimed: map[aim]int{}}
-		l.of[at].due = map[*baseline]time.Duration{}
+		l.of[at].writeTurn = writeTurn{due: map[*baseline]time.Duration{}, idleSeeds: map[aim]int{}}
 		l.all = append(l.all, l.of[at])
 	}
 	return l.of[at]

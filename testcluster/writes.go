@@ -20,7 +20,9 @@ const (
 	seedsPerPause, seedsPerLostCommit = 3, 15
 	// exposedShare is how many faults an exposed write gets for one of any other write.
 	exposedShare = 10
-	shownSites   = 20
+	// One seed in seedsPerCatchUp serves only the writes, until the faults have reached them all.
+	seedsPerCatchUp = 3
+	shownSites      = 20
 )
 
 var (
@@ -40,7 +42,7 @@ type writeTurn struct {
 	late      bool                        // a pause has delayed it past the end of its lock
 	inSeed    bool                        // it has come in a run with faults
 	due       map[*baseline]time.Duration // when it first came without faults
-	idleSeeds int                         // how many extra seeds have waited for it, and have achieved nothing
+	idleSeeds map[aim]int                 // how many seeds have waited for it, and have achieved nothing
 }
 
 // isGuarded reports whether the site writes under a lock, and not just beside one.
@@ -54,13 +56,13 @@ func (t *turn) pressure(a aim) int {
 	return exposedShare*(t.aimed[a]+t.missed) + 1
 }
 
-// isOwedBy reports whether an extra seed from that start time should aim such a fault at the write.
+// isOwedBy reports whether a seed from that start time should aim such a fault at the write.
 func (t *turn) isOwedBy(b *baseline, a aim, cfg exploreConfig) bool {
 	_, withoutFaults := t.due[b]
 	_, withFaults := t.first[b]
 	expected := withoutFaults || withFaults && t.repeats
 	switch {
-	case !expected || !t.isGuarded() || t.idleSeeds >= maxTries || !slices.Contains(cfg.faults, a.kind):
+	case !expected || !t.isGuarded() || t.idleSeeds[a] >= maxTries || !slices.Contains(cfg.faults, a.kind):
 		return false
 	case a == lostAnswer:
 		return t.commits && t.repeats && t.aimed[a] < cfg.seeds/seedsPerLostCommit
@@ -68,15 +70,56 @@ func (t *turn) isOwedBy(b *baseline, a aim, cfg exploreConfig) bool {
 	return !t.late || t.exposed && t.repeats && t.aimed[a] < cfg.seeds/seedsPerPause
 }
 
-// owedWrites returns those for which a seed from that start time is added as the given extra one.
-func (e *exploration) owedWrites(b *baseline, extra int) (owed []*turn) {
-	for _, t := range e.turns.all {
-		wanted := extra < maxExtraSeeds || t.repeats && !t.late
-		if wanted && (t.isOwedBy(b, lateWrite, e.cfg) || t.isOwedBy(b, lostAnswer, e.cfg)) {
-			owed = append(owed, t)
+// debt is what a seed does first: faults of one aim, at the writes that are owed them.
+type debt struct {
+	aim
+	writes []*turn
+}
+
+// debtOf returns that of the seed with index i, if it begins at that start time, or nil. Lost answers
+// come first, because they take no time.
+func (e *exploration) debtOf(i int, b *baseline) *debt {
+	extra := i - e.cfg.seeds
+	if extra < 0 && (i+1)%seedsPerCatchUp != 0 {
+		return nil
+	}
+	for _, a := range []aim{lostAnswer, lateWrite} {
+		d := &debt{aim: a}
+		for _, t := range e.turns.all {
+			untouched := a == lateWrite && !t.late || a == lostAnswer && t.aimed[a] == 0
+			wanted := extra >= 0 && extra < maxExtraSeeds || t.repeats && untouched
+			if wanted && t.isOwedBy(b, a, e.cfg) {
+				d.writes = append(d.writes, t)
+			}
+		}
+		if d.writes != nil {
+			return d
 		}
 	}
-	return owed
+	return nil
+}
+
+// paid grows when the writes get the faults that they are owed.
+func (d *debt) paid() (n int) {
+	for _, t := range d.writes {
+		if t.late {
+			n++
+		}
+		if t.late || d.aim == lostAnswer {
+			n += t.aimed[d.aim]
+		}
+	}
+	return n
+}
+
+// noteIdle counts a seed that has added nothing to what was paid before it.
+func (d *debt) noteIdle(before int) {
+	if d.paid() > before {
+		return
+	}
+	for _, t := range d.writes {
+		t.idleSeeds[d.aim]++
+	}
 }
 
 // guardsOf leaves out the locks that no pause outlasts, such as the markers of client.Once.
@@ -130,7 +173,7 @@ func (in injector) strikeAtWrite(f *injection, a aim, limit time.Duration, wante
 	if expected == nil {
 		return false
 	}
-	if in.extra { // each of them is owed, so none has to wait for its turn
+	if in.debt != nil { // each of them is owed, so none has to wait for its turn
 		least += exposedShare
 	}
 	struck := in.awaitStep(limit, func(at step) bool {
@@ -141,7 +184,7 @@ func (in injector) strikeAtWrite(f *injection, a aim, limit time.Duration, wante
 		if !fits(t) || t.pressure(a) > least || !in.strike(f, at) {
 			return false
 		}
-		f.meets = t.exposed && t.aimed[a] == 0
+		f.first = t.exposed && t.aimed[a] == 0
 		t.aimed[a]++
 		return true
 	})
@@ -164,8 +207,9 @@ func (in injector) expects(t *turn, limit time.Duration) bool {
 	return known && !in.absent[t] && first < time.Since(in.timeline.start)+limit
 }
 
-// payWrites is the start of an extra seed: one fault after the other, at the writes that are owed one.
-func (in injector) payWrites(a aim) {
+// payDebt injects one fault after the other, as long as a write that is owed one may come.
+func (in injector) payDebt() {
+	a := in.debt.aim
 	owed := func(t *turn) bool { return t.isOwedBy(in.baseline, a, in.cfg) }
 	for time.Now().Before(in.faultsEnd) && !in.t.Failed() {
 		f := &injection{kind: a.kind}
@@ -178,25 +222,17 @@ func (in injector) payWrites(a aim) {
 
 // faultDuration is longer than WithDuration if all the owed writes come later than that.
 func (s *Scenario) faultDuration() time.Duration {
+	if s.debt == nil {
+		return s.cfg.duration
+	}
 	var dues []time.Duration
-	for _, t := range s.owed {
+	for _, t := range s.debt.writes {
 		dues = append(dues, t.due[s.baseline])
 	}
-	if dues == nil || slices.Min(dues) < s.cfg.duration {
+	if slices.Min(dues) < s.cfg.duration {
 		return s.cfg.duration
 	}
 	return slices.Max(dues) + s.cfg.period()
-}
-
-// progress grows when the writes get faults that they are owed.
-func (e *exploration) progress(writes []*turn) (n int) {
-	for _, t := range writes {
-		if t.late {
-			n += 1 + min(t.aimed[lateWrite], e.cfg.seeds/seedsPerPause)
-		}
-		n += min(t.aimed[lostAnswer], e.cfg.seeds/seedsPerLostCommit)
-	}
-	return n
 }
 
 // writeGaps names the writes that were never late. It is a failure for the steady work of a service.

@@ -102,8 +102,10 @@
 //   - sync.Once, sync.OnceValue and a sql.Stmt in use hold a mutex too. Finish the first call before you share
 //     a Once, and close a statement only after its users have returned.
 //
-// Explore fails a test that leaves a goroutine behind. It tolerates only the one that GORM starts for
-// PrepareStmt, because nobody can stop it.
+// Explore fails a test that leaves a goroutine behind. It tolerates the one that GORM starts for
+// PrepareStmt, because nobody can stop it. It also tolerates those of a process that is killed, fails, or is
+// replaced during its start, because they would end with a real process. They stay in the test binary, where a
+// checker such as goleak still sees them.
 //
 // # What CheckLocks understands
 //
@@ -154,7 +156,7 @@
 // # Other stores and services
 //
 // With [Process.DialPostgreSQL], statements are steps, as with OpenDB, and a batch is one step. fence.CheckPgx
-// works, and so does RawTx on stdlib.OpenDBFromPool(pool). LISTEN returns an error.
+// works, and so does RawTx on stdlib.OpenDBFromPool(pool). So do LISTEN and NOTIFY.
 //
 // For any other store, call testcluster.Step before each operation: in a hook of its client, as for Redis
 // (tests/stores/explore_redis_linux_test.go), or in a fake (testcluster/explore_guide_test.go):
@@ -224,7 +226,7 @@
 //     PostgreSQL. Test with the production database too.
 //   - Code that needs the driver's connection: sql.Conn.Raw, RawTx, RawOnce and CheckPgx do not work with
 //     p.OpenDB. Use [the dialer].
-//   - Store errors other than a lost commit. Behind Step, no answer is lost or delayed, and the store may drop
+//   - Store errors other than a lost commit or a broken listener. Behind Step, no answer is lost or delayed, and the store may drop
 //     a request whose deadline has passed.
 //   - Each statement of a loop. Faults tell steps apart by their three innermost lines in your code, and not by
 //     their SQL.

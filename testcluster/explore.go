@@ -42,6 +42,8 @@ import (
 //   - The service called [Step] with a context that belongs to no process.
 //   - A job of package schedule was never due, even with its own start time.
 //   - No pause outlasted the TTL of a lock, unless [WithFaults] has left out pauses.
+//   - A write under a lock comes every minute in a run without faults, but no pause has delayed it
+//     past the end of its lock, with the same exception.
 //   - Work that continues in a run without faults has stopped after them, or goes on without its lock.
 //
 // To detect stopped work, Explore calls test once more before the first seed. In that baseline
@@ -50,9 +52,18 @@ import (
 // faults. A lock must not stay unused for that time if its own process has asked for it again. Both
 // times grow with [WithDuration].
 //
-// Explore adds up to 60 seeds until a pause has delayed each step. It gives up on a step after three
-// attempts, or, if the step comes without faults, after three more seeds have waited for it. A
-// warning names those left over, such as the steps of a shutdown.
+// Half of the faults aim at the writes and commits under a lock. A [Step] counts as a write unless
+// the name of its method begins with a word such as Get, Read or List. Explore adds up to 60 seeds
+// until these have happened:
+//
+//   - Each such write was delayed past the end of its lock. For one that repeats, Explore adds up to
+//     300 seeds. If the write comes only after the time of the faults, these seeds last longer.
+//   - Each that repeats outside a fenced transaction has had a pause for every 3 seeds of [WithSeeds].
+//   - Each such commit that repeats has lost an answer for every 15 seeds.
+//   - A pause has delayed each other step, except the SQL queries under a lock.
+//
+// Explore gives up on a step after three attempts, or, if the step comes without faults, after three
+// more seeds have waited for it. A warning names those left over, such as the steps of a shutdown.
 //
 // If a job of package schedule is not due during the faults, some of the seeds begin 30 seconds
 // before it is, after a baseline run of their own.
@@ -69,9 +80,13 @@ import (
 //   - A step is STALE if its lock has been granted again, or if its process was frozen until another
 //     had taken one of its locks.
 //   - A step is "under" the locks of its context, even if they are EXPIRED or RELEASED.
+//   - The path of a source file starts at the directory of the file that calls Explore.
 //   - The steps that fence.DB makes itself show no SQL.
 //   - A crash of the raft leader is listed under the process whose step triggered it. That process
 //     keeps running.
+//
+// The report also lists the calls that Explore has refused, such as a request to an unknown host or
+// a connection that requires TLS. If the test passes, that list is a warning.
 //
 // The command repeats the earlier seeds first, because they decide where faults aim. Go's scheduler
 // is not deterministic, so the command tries up to ten times.

@@ -101,9 +101,9 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 // Run runs a service as n processes, each of which calls serve with its own client. Each restart
 // calls serve again, with a new Process. Run goes through these phases:
 //
-//  1. It injects faults (see [Fault]), up to two at a time. Most occur just before or just
-//     after the step that has had the fewest of their kind, including the steps at startup. The
-//     others occur at random times.
+//  1. It injects faults (see [Fault]), up to two at a time. Half of them occur at a write or
+//     commit under a lock. Most others occur just before or just after the step that has had the
+//     fewest of their kind, including the steps at startup. The rest occur at random times.
 //  2. It ends all faults, and lets the service run undisturbed for two TTLs and 10 s.
 //  3. It calls the functions of [Scenario.OnRecovered], while the service still runs.
 //  4. It stops each process gracefully: it cancels ctx, waits for serve, and then closes the

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -49,7 +50,7 @@ type injection struct {
 	deliver   chan struct{} // closed when the steps that a pause has delayed may happen
 
 	// A replay needs the rest.
-	first    bool // no such fault has struck its exposed write before
+	wake     wake
 	injector string
 	begun    time.Time
 	dice     rand.PCG // as they were after the strike
@@ -183,7 +184,7 @@ func (in injector) replay() {
 		} else {
 			time.Sleep(time.Until(old.begun) - time.Second/2) // a step that comes only once may be early
 		}
-		if f := (&injection{kind: old.kind, first: old.first}); in.strikeLike(f, old.at) {
+		if f := (&injection{kind: old.kind, wake: old.wake}); in.strikeLike(f, old.at) {
 			*in.source = old.dice
 			in.complete(f)
 		}
@@ -317,34 +318,39 @@ func (in injector) heal(f *injection) {
 	p.locks.machine.free()
 }
 
-// awaitWake waits beyond the TTL. Three pauses in four end sooner, just before one of the first steps
-// of the lock's next holder: until its first write, a store may know only the old token.
+// wake says when a pause ends: at a step of the lock's next holder, or else some time after the TTL.
+type wake int
+
+const (
+	wakeAtRandom    wake = iota
+	wakeBeforeSame       // just before the same step: both holders have read the same data
+	wakeAfterSame        // just after it: the old value overwrites the new one
+	wakeBeforeFirst      // before one of its first steps: until its first write, a store may know only the old token
+	wakeLate
+)
+
+// awaitWake waits beyond the TTL, unless the lock's next holder comes to the awaited step sooner.
 func (in injector) awaitWake(f *injection) {
 	ttl := in.longestTTL()
-	variant, skip := in.dice.IntN(4), in.dice.IntN(3)
+	when := cmp.Or(f.wake, []wake{wakeBeforeSame, wakeBeforeSame, wakeBeforeFirst, wakeLate}[in.dice.IntN(4)])
+	skip := in.dice.IntN(3)
 	in.cover(func(c *coverage) { c.outlasted = max(c.outlasted, ttl) })
-	if f.first {
-		variant = 0
-	}
-	wakes := func(at step) bool {
-		if at.after || at.process != f.successor {
+	atSameStep := func(at step) bool { return at.site == f.at.site && at.after == (when == wakeAfterSame) }
+	woken := in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
+		if at.after && when != wakeAfterSame || at.process != f.successor {
 			return false
 		}
 		skip--
-		return variant < 2 && at.site == f.at.site || variant == 2 && skip < 0
-	}
-	met := false // the successor has made the same step
-	woken := in.awaitStep(between(in.dice, ttl, ttl*3/2)+5*time.Second, func(at step) bool {
-		met = met || at.process == f.successor && at.site == f.at.site
-		return wakes(at)
+		return when == wakeBeforeFirst && skip < 0 || when < wakeBeforeFirst && atSameStep(at)
 	})
 	in.mu.Lock()
-	mayMeet := !woken && !met && f.at.exposed && !f.at.after && f.successor != nil && in.turns.get(f.at.site).repeats
+	mayMeet := !woken && f.wake != wakeAtRandom && f.successor != nil && in.turns.get(f.at.site).repeats
 	in.mu.Unlock()
-	if mayMeet { // a late write does damage where the successor works too, and in a large service that takes longer
-		in.awaitStep(in.cfg.period(), func(at step) bool {
-			return at.process != f.at.process && at.site == f.at.site && at.after == (variant == 3)
-		})
+	if mayMeet { // in a large service, the next holder needs longer to come to the same step
+		in.awaitStep(in.cfg.period(), func(at step) bool { return at.process != f.at.process && atSameStep(at) })
+	}
+	if when == wakeAfterSame {
+		time.Sleep(deliveryTime)
 	}
 }
 

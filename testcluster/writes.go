@@ -29,6 +29,8 @@ var (
 	lateWrite  = aim{kind: FaultPause}
 	lostAnswer = aim{kind: FaultLostCommit, after: true}
 
+	wakesInTurn = []wake{wakeBeforeSame, wakeAfterSame, wakeBeforeSame, wakeAfterSame, wakeAtRandom}
+
 	// readingMethod guesses from the name of a store's method that its Step only reads.
 	readingMethod = regexp.MustCompile(`(^|\.)(?i:get|read|list|find|load|fetch|lookup|query|select|count|exists)([A-Z0-9]\w*)?$`)
 )
@@ -40,6 +42,7 @@ type writeTurn struct {
 	unlocked  bool                        // it has written without a lock and without a fault
 	exposed   bool                        // it has changed rows outside a fenced transaction
 	late      bool                        // a pause has delayed it past the end of its lock
+	wakes     int                         // how many pauses have had one of wakesInTurn
 	inSeed    bool                        // it has come in a run with faults
 	due       map[*baseline]time.Duration // when it first came without faults
 	idleSeeds map[aim]int                 // how many seeds have waited for it, and have achieved nothing
@@ -184,7 +187,10 @@ func (in injector) strikeAtWrite(f *injection, a aim, limit time.Duration, wante
 		if !fits(t) || t.pressure(a) > least || !in.strike(f, at) {
 			return false
 		}
-		f.first = t.exposed && t.aimed[a] == 0
+		if t.exposed && a == lateWrite {
+			f.wake = wakesInTurn[t.wakes%len(wakesInTurn)]
+			t.wakes++
+		}
 		t.aimed[a]++
 		return true
 	})

@@ -98,3 +98,27 @@ func TestExploreAcceptsWritesThatNoPauseOutlasts(t *testing.T) {
 		}))
 	}, brief()...))
 }
+
+// The damage of a blind overwrite shows only until the next write, and only if the late one comes second.
+func TestLateWriteFollowsThatOfTheNextHolder(t *testing.T) {
+	skipUnderRace(t)
+	var overwritten atomic.Bool
+	testcluster.Explore(t, func(_ *testing.T, s *testcluster.Scenario) {
+		var stored atomic.Int64
+		s.Run(2, leading(func(ctx context.Context, token int64) error {
+			for {
+				select {
+				case <-ctx.Done():
+					return nil
+				case <-time.After(30 * time.Second): // longer than a pause of 1.5 TTLs
+				}
+				if testcluster.Step(ctx) == nil && stored.Swap(token) > token {
+					overwritten.Store(true)
+				}
+			}
+		}))
+	}, testcluster.WithSeeds(1, 3), testcluster.WithFaults(testcluster.FaultPause))
+	if !overwritten.Load() {
+		t.Error("no late write has overwritten a newer one")
+	}
+}

@@ -2,8 +2,8 @@ package embed
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/fips140"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"

@@ -12,12 +12,18 @@ type (
 	opaque     struct{ arbiter.Store }
 	passesOn   struct{ arbiter.PrimaryStore }
 	unwrapping struct{ arbiter.Store }
+	nested     struct {
+		arbiter.Store
+		inner *opaque
+	}
 )
 
 func (u unwrapping) Unwrap() arbiter.Store { return u.Store }
 
 func TestWrapperThatHidesFailoversIsRefused(t *testing.T) {
 	lease, own := arbiter.Kubernetes("billing"), new(arbitertest.Memory)
+	cycle := &nested{Store: own}
+	cycle.inner = &opaque{cycle}
 	for name, c := range map[string]struct {
 		store   arbiter.Store
 		refused bool
@@ -25,6 +31,10 @@ func TestWrapperThatHidesFailoversIsRefused(t *testing.T) {
 		"embedded":                  {opaque{lease}, true},
 		"pointer":                   {&opaque{lease}, true},
 		"inside a good wrapper":     {unwrapping{opaque{lease}}, true},
+		"two wrappers":              {opaque{&opaque{lease}}, true},
+		"around a good wrapper":     {opaque{unwrapping{lease}}, true},
+		"a wrapper's own type":      {nested{inner: &opaque{lease}}, true},
+		"one that contains itself":  {cycle, false},
 		"with Unwrap":               {unwrapping{unwrapping{lease}}, false},
 		"passes LoadFromPrimary on": {passesOn{lease.(arbiter.PrimaryStore)}, false},
 		"a store of the user's own": {own, false},

@@ -18,6 +18,7 @@ import (
 
 func (c *clusterClient) GetLockInfo(ctx context.Context, req *GetLockInfoRequest) (*LockInfo, error) {
 	const op = "GetLockInfo"
+	clientenv.Reached(ctx, c)
 	req, missing := input.Present(req)
 	request := &pb.GetLockInfoRequest{LockId: req.LockID, IncludeWaiters: req.IncludeWaiters, Version: req.Version}
 	read := c.ReadLock(ctx, request, func(r *grpcclient.LockRead) {

@@ -92,7 +92,7 @@ func (e *Elector) awaitElection(tick context.Context, until time.Time) {
 		}
 	}
 	if own := e.candidate.Load(); own != nil && !e.decided.Load() && tick.Err() == nil {
-		own.log.Logger().Warn("gocron tick skipped: no leader is known yet; check the cluster", "lock", own.lock)
+		own.log.WarnOfOutage(tick, "gocron tick skipped: no leader is known yet; check the cluster", "lock", own.lock)
 	}
 }
 

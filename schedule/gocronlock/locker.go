@@ -61,7 +61,7 @@ func NewLocker(c client.RaftLockClient, prefix string, window time.Duration, opt
 
 // Lock implements gocron.Locker. It returns client.ErrLockHeld if another scheduler has
 // this tick, or still runs the job. It logs all other errors, because
-// gocron drops them unless the job has a gocron.AfterLockError listener.
+// gocron drops them unless the job has a gocron.AfterLockError listener. In an outage, it logs only a few a minute.
 func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	ctx, log := clientenv.WithLog(ctx, l.client)
 	key = strings.Clone(key)
@@ -73,10 +73,21 @@ func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	if err == nil {
 		return lock{held, key, log}, nil
 	}
-	if !errors.Is(err, client.ErrLockHeld) && ctx.Err() != context.Canceled {
-		log.Logger().Warn("gocron tick skipped: cannot acquire the job's lock", "job", key, "error", err)
+	const skipped = "gocron tick skipped: cannot acquire the job's lock"
+	switch {
+	case errors.Is(err, client.ErrLockHeld), ctx.Err() == context.Canceled:
+	case isOutage(err):
+		log.WarnOfOutage(ctx, skipped, "job", key, "error", err)
+	default:
+		log.Logger().Warn(skipped, "job", key, "error", err)
 	}
 	return nil, err
+}
+
+// isOutage reports whether the ticks of all other jobs fail in the same way.
+func isOutage(err error) bool {
+	causes := []error{client.ErrUnavailable, client.ErrLeaderUnavailable, client.ErrTimeout, client.ErrOutcomeUnknown, context.DeadlineExceeded}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func (l *Locker) acquire(ctx context.Context, name string, repeated bool) (*client.Held, error) {

@@ -3,6 +3,10 @@ package gocronlock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -107,6 +111,26 @@ func TestLockerTellsASharedNameFromAnotherScheduler(t *testing.T) {
 				}
 			}
 			time.Sleep(time.Minute)
+		}
+	})
+}
+
+func TestLockersShareALimitForTheLinesOfAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster, log := testcluster.New(t, 3, testcluster.WithGRPC()), new(testlog.Buffer)
+		cfg := cluster.ClientConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		locks := wrappers.Hide(cluster.Dial(cfg))
+		cluster.Crash(0)
+		cluster.Crash(1)
+		var ticks sync.WaitGroup
+		for n := range 30 {
+			locker, _ := NewLocker(locks, "", time.Duration(n+1)*time.Second)
+			ticks.Go(func() { _, _ = locker.Lock(t.Context(), fmt.Sprint("sync/", n)) })
+		}
+		ticks.Wait()
+		if lines := strings.Count(log.String(), "tick skipped"); lines < 1 || lines > 3 {
+			t.Errorf("30 ticks gave %d lines:\n%s", lines, log)
 		}
 	})
 }

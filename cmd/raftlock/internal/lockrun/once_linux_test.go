@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 )
 
 // The hold expires while Once tries to record. The error of Once has the warning's sentence, too.
@@ -18,7 +19,7 @@ func TestOnceWarnsOnceOfAMissingRecord(t *testing.T) {
 	var log strings.Builder
 	o := &Once{Lock: Lock{name: "job", log: &log}}
 	unrecorded := fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", o.name, client.ErrLockLost)
-	if err := o.succeeded(newWitness(nil, time.Second), unrecorded); err != nil || strings.Count(log.String(), "may run again") != 1 {
+	if err := o.succeeded(newWitness(nil, time.Second), supervise.Result{}, unrecorded); err != nil || strings.Count(log.String(), "may run again") != 1 {
 		t.Errorf("%v: %s", err, &log)
 	}
 }

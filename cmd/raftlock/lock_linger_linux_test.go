@@ -107,6 +107,23 @@ func TestJobThatLeavesAProcessBehindFailsWithoutARepeat(t *testing.T) {
 	wantInOutput(t, p.err.String(), "the due time was given up")
 }
 
+// A run that reached --max-hold would be retried.
+func TestLingerEndsBeforeTheMaxHold(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ script, maxHold, want string }{
+		{"sleep 600 &", "2s", "processes that the command left running"},
+		{"sleep 0.2 &", "1m", "succeeded"},
+	} {
+		f := newFleet(t, 1, nil)
+		file := filepath.Join(t.TempDir(), "runs")
+		p := f.cron(file, c.script, "--linger=1h", "--max-hold", c.maxHold)
+		awaitRuns(t, file, 1)
+		f.prints("job history report", c.want)
+		send(t, p.Process.Pid, unix.SIGTERM)
+		p.end()
+	}
+}
+
 func TestLingerEndsWithTheLock(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)

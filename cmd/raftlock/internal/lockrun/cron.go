@@ -122,6 +122,9 @@ func (c *Cron) reapBetweenRuns() (stop func()) {
 func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
 	defer signal.Stop(s.signals)
+	if c.maxHold > 0 { // a run that reaches it is retried, so leftover processes must end before
+		s.limit = supervise.Now().Add(c.maxHold)
+	}
 	c.supervising.Lock()
 	result, err := c.supervise(s, run)
 	c.supervising.Unlock()

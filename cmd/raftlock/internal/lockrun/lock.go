@@ -163,6 +163,8 @@ type invocation struct {
 	undo    func()         // releases what the wait has won, if no command runs; nil unless it has won
 	failed  bool           // the wait has failed, and no ^C or SIGTERM has been reported
 	gaveUp  time.Time      // when a signal has ended the wait; zero if none has
+
+	limit supervise.Instant // of cron's --max-hold; zero if there is none
 }
 
 // errCutShort is why a run of once or cron has failed although its command has exited with 0.
@@ -266,7 +268,9 @@ func (l *Lock) supervise(s *invocation, held holding) (supervise.Result, error) 
 	signal.Notify(resizes, ofWindow()...)
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
-	result, err := supervise.Run(l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes))
+	spec := l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes)
+	spec.Limit = s.limit
+	result, err := supervise.Run(spec)
 	if result.CutShort != "" {
 		briefly(func() {
 			l.say("warning: terminated processes that the command left running: %s; their work may be incomplete; they have --linger (now %v) to finish, unless a signal, a lost lock or cron's --max-hold comes first", result.CutShort, l.linger)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // lingering reports whether the command has exited, and the processes that it left may still finish.
@@ -17,7 +18,7 @@ func (s *supervisor) linger() {
 		return
 	}
 	if s.lingerEnd == 0 && !s.signalled {
-		s.lingerEnd = Now().Add(s.Linger)
+		s.lingerEnd = Now().Add(s.lingerTime())
 		// Background jobs ignore a ^C, so it must reach this process. One that needs the terminal asks for it.
 		if s.Linger > 0 && s.tty.foreground() == s.child.pid && s.tty.give(s.tty.own) == nil {
 			s.handed = false
@@ -27,6 +28,15 @@ func (s *supervisor) linger() {
 		s.cutShort = s.describeLeft()
 		s.begin(ByItself)
 	}
+}
+
+// lingerTime leaves the time to terminate the processes before Limit, but gives them at least half of what is left.
+func (s Spec) lingerTime() time.Duration {
+	if s.Limit == 0 {
+		return s.Linger
+	}
+	left := s.Limit.Sub(Now())
+	return min(s.Linger, max(left-s.Grace-s.Guard, left/2))
 }
 
 // stopLingering notes a signal that asks the command to terminate.

@@ -55,6 +55,9 @@ type Spec struct {
 	// Linger is how long the processes that the command leaves running may take
 	// to finish, if it exits normally. They are supervised like the command.
 	Linger time.Duration
+	// Limit, unless zero, is about when Lost will be closed at the latest. Linger is
+	// shortened, so that those processes can be terminated before.
+	Limit Instant
 
 	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
 	// the supervisor's own work needs.

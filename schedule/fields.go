@@ -38,10 +38,13 @@ func fieldsOf(words []string, seconds bool) ([]string, error) {
 // hasYear recognizes the expressions of Quartz and of Amazon EventBridge. The latter have six fields and no
 // seconds, so the question mark that one of their day fields must have stands at our hour or month.
 func hasYear(words []string) bool {
-	if len(words) != allFields {
-		return len(words) == allFields+1
+	switch len(words) {
+	case allFields:
+		return words[hour] == "?" || words[month] == "?" || year.MatchString(words[dayOfWeek])
+	case allFields + 1:
+		return strings.HasPrefix(words[allFields], "*") || year.MatchString(words[allFields])
 	}
-	return words[hour] == "?" || words[month] == "?" || year.MatchString(words[dayOfWeek])
+	return false
 }
 
 var year = regexp.MustCompile(`\d{4}`)

@@ -13,6 +13,7 @@ func TestAmbiguousExpressionIsRefusedWithItsLikelyCause(t *testing.T) {
 		{"0 9 * * 1, 5", "comma", "comma"}, {"0 9 ,17 * * *", "comma", "comma"}, {"0 9, 17 * *", "comma", "comma"}, {"0 0 9 1, 15 * *", "comma", "comma"},
 		{"0 2 * * * *", "WithSeconds", ""}, {"0 2 * * 1 *", "if the last is a year", ""}, {"0 2 * * *", "", "six fields"}, {"@daily", "", ""}, {"@every 5s", "", ""},
 		{"0 2 * * * 2027", "end in a year", "end in a year"}, {"0 12 * * ? *", "end in a year", "end in a year"}, {"0 0 2 * * ? *", "end in a year", "end in a year"},
+		{"0 0 2 * * ? 2027-2030", "end in a year", "end in a year"}, {"0 9 * * MON - FRI", "five fields", "six fields"}, {"0 9 * * * root backup", "five fields", "six fields"},
 		{"0 0 9 ? * 2-6", "WithSeconds", "Quartz"}, {"0 15 10 ? * 6L", "WithSeconds", "Quartz"}, {"0 15 10 ? * 6#3", "WithSeconds", "Quartz"},
 		{"0 9 ? * MON,6", "Quartz", "six fields"}, {"0 9 ? * 2/2", "Quartz", "six fields"},
 	} {

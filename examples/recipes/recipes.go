@@ -33,8 +33,8 @@ func Nightly(ctx context.Context, locks client.RaftLockClient, now time.Time, re
 
 // Schedule runs on every instance. One of them at a time calls serve.
 //
-// When that instance loses the lock, the context of serve ends, and Lead queues again. An instance
-// that does not lead must refuse requests.
+// When that instance loses the lock, the context of serve ends, and Lead queues again. It also does so
+// if serve fails. An instance that does not lead must refuse requests.
 //
 // If a machine dies, the next instance leads after 10 s.
 //

@@ -1,7 +1,7 @@
 package stores_test
 
 import (
-	"context"
+	"io"
 	"net"
 	"testing"
 
@@ -19,13 +19,10 @@ func TestServerSaysWhichAddressItSees(t *testing.T) {
 		"pg":       {url, "127.0.0.1", "127.0.0.2"},
 		"mysql":    {startMariaDB(t), "localhost", ""}, // on a Unix socket
 	} {
-		store := arbiter.OpenSQL(driver, c.source, "billing").(interface {
-			Route(context.Context) (client, server string)
-			Close() error
-		})
-		if client, server := store.Route(t.Context()); client != c.client || server != c.server {
+		store := arbiter.OpenSQL(driver, c.source, "billing")
+		if client, server := arbiter.Describe(store).Route(t.Context()); client != c.client || server != c.server {
 			t.Errorf("%s: client %q, server %q", driver, client, server)
 		}
-		must(t, store.Close())
+		must(t, store.(io.Closer).Close())
 	}
 }

@@ -31,7 +31,7 @@ var groups inflight.Keyed[any, *group]
 type group struct {
 	client               client.RaftLockClient
 	looks, runs, watches slots
-	newcomers            slots            // see queueAsNew
+	starts               slots            // see awaitTurn
 	warnings             loglimit.Limiter // after an outage, all jobs have skipped something
 	failures             loglimit.Limiter // in an outage of their database, all runs fail
 
@@ -47,12 +47,14 @@ type slots chan struct{}
 func (s slots) do(ctx context.Context, call func() error) error {
 	select {
 	case s <- struct{}{}:
-		defer func() { <-s }()
+		defer s.free()
 		return call()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
+
+func (s slots) free() { <-s }
 
 // joinGroup has a value sent to wake whenever a control of the job may have changed, until leave is called.
 func joinGroup(ctx context.Context, c client.RaftLockClient, name string, wake chan<- struct{}) (_ *group, leave func()) {
@@ -63,7 +65,7 @@ func joinGroup(ctx context.Context, c client.RaftLockClient, name string, wake c
 	g, forget := groups.Enter(key, func() *group {
 		return &group{
 			client: c, jobs: map[string][]chan<- struct{}{}, stop: func() {},
-			looks: make(slots, maxLooks), runs: make(slots, maxRuns), watches: make(slots, maxWatches), newcomers: make(slots, maxRuns),
+			looks: make(slots, maxLooks), runs: make(slots, maxRuns), watches: make(slots, maxWatches), starts: make(slots, maxRuns),
 		}
 	})
 	g.add(ctx, name, wake)()

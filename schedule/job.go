@@ -56,7 +56,7 @@ func Run(ctx context.Context, c client.RaftLockClient, name, expression string, 
 	return j.log.TellStop(ctx, "job", name, j.run(ctx, expression), client.ErrClientClosed)
 }
 
-// newJob keeps its large literal out of the frame of Run, so that the stack of an idle job can shrink to 8 KiB.
+// newJob keeps its large literal out of the frame of Run, and so out of the stack of an idle job.
 //
 //go:noinline
 func newJob(c client.RaftLockClient, name string, fn Func, opts []Option) *job {
@@ -64,32 +64,43 @@ func newJob(c client.RaftLockClient, name string, fn Func, opts []Option) *job {
 }
 
 func (j *job) run(ctx context.Context, expression string) error {
-	c, name := j.client, j.name
-	if err := j.validate(); err != nil {
-		return fmt.Errorf("job %q: %w: %w", name, client.ErrInvalidArgument, err)
-	}
-	times, err := j.parse(expression)
+	err := onOwnStack(func() error { return j.prepare(expression) })
 	if err != nil {
-		return fmt.Errorf("job %q: %w", name, err)
+		return fmt.Errorf("job %q: %w", j.name, err)
 	}
-	j.warnings = times.warnings
 	defer j.logWarnings() // if no step has
-	j.lastDue, j.started = j.now(), j.clock.Mark()
-	j.planner = planner{times: times, catchUp: j.catchUp, upSince: j.lastDue, maxAttempts: int64(j.maxAttempts)}
-	j.store = store{client: c, job: name, ttl: recordTTL}
 	var leave func()
-	j.group, leave = joinGroup(ctx, c, name, j.wake)
+	j.group, leave = joinGroup(ctx, j.client, j.name, j.wake)
 	defer atEndOf(ctx, leave)() // a call that only drains is no double of its successor
+	j.awaitTurn(ctx)
+	defer j.endTurn()
 	for err == nil {
 		j.nap = nap{}
-		if err = j.retry(ctx, j.step); err == nil {
+		if err = onOwnStack(func() error { return j.retry(ctx, j.step) }); err == nil && j.nap != (nap{}) {
+			j.endTurn()
 			err = j.takeNap(ctx)
 		}
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	return fmt.Errorf("job %q: %w", name, err)
+	return fmt.Errorf("job %q: %w", j.name, err)
+}
+
+// prepare checks the arguments of Run, and sets the job up for its first step.
+func (j *job) prepare(expression string) error {
+	if err := j.validate(); err != nil {
+		return fmt.Errorf("%w: %w", client.ErrInvalidArgument, err)
+	}
+	times, err := j.parse(expression)
+	if err != nil {
+		return err
+	}
+	j.warnings = times.warnings
+	j.lastDue, j.started = j.now(), j.clock.Mark()
+	j.planner = planner{times: times, catchUp: j.catchUp, upSince: j.lastDue, maxAttempts: int64(j.maxAttempts)}
+	j.store = store{client: j.client, job: j.name, ttl: recordTTL}
+	return nil
 }
 
 // atEndOf calls f once: when ctx ends, or else in finish, which returns after f. A sync.Once would
@@ -125,6 +136,7 @@ type job struct {
 	group   *group
 	wake    chan struct{} // has a value if a control may have changed
 	nap     nap           // that the last step has asked for
+	turnEnd *clock.Timer  // ends the turn of awaitTurn; nil without one
 
 	warnings  []string  // about the expression, until they are logged
 	lastDue   time.Time // where the job begins if it has no record
@@ -178,14 +190,16 @@ func (j *job) step(ctx context.Context) error {
 	j.noticeDouble()
 	switch {
 	case errors.Is(err, errNoRecord):
-		return j.queueAsNew(ctx)
+		return j.queue(ctx)
 	case err != nil:
 		return err
 	case j.skew.wait(j.clock.Now()) > 0:
 		return j.rewrite(ctx, j.group.looks, stored)
 	case j.store.known.IsRunning():
+		j.endTurn()
 		return j.awaitRunner(ctx)
 	case j.store.known.IsRequested():
+		j.endTurn()
 		return j.queue(ctx)
 	case j.store.known.IsPaused():
 		now := j.now()
@@ -209,6 +223,7 @@ func (j *job) awaitDue(ctx context.Context, stored jobrecord.Record) error {
 	r := j.planner.advance(j.planner.adopt(stored, now), now)
 	var wake time.Time
 	if r.Claim, wake = j.standby.plan(r, j.planner.times, now, j.skew.lag == 0); !wake.After(now) {
+		j.endTurn()
 		return j.queue(ctx)
 	}
 	// Show a claim, a new expression, a double, or that a time was skipped.

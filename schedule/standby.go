@@ -29,8 +29,9 @@ const (
 // the others go first, above all if the last attempt was its own.
 type standby struct {
 	id           string
-	run, claimAt time.Time        // claimAt was drawn for the start at run
-	failed       jobrecord.Record // as this instance wrote it after its last failed run
+	run, claimAt time.Time // claimAt was drawn for the start at run
+	failedDue    time.Time // of this instance's last failed run
+	failures     int64     // of that due time on all instances, up to that run
 }
 
 func newStandby() standby { return standby{id: strconv.FormatUint(rand.Uint64(), 36)} }
@@ -41,7 +42,7 @@ func (s *standby) plan(r jobrecord.Record, times *expression, now time.Time, may
 	switch {
 	case r.Claim != "" && r.Claim != s.id:
 		return r.Claim, r.Next.Add(min(standbyDelay, half))
-	case s.hasFailed(r) && r.Failures == s.failed.Failures: // the last attempt was here
+	case s.hasFailed(r) && r.Failures == s.failures: // the last attempt was here
 		return r.Claim, r.Next.Add(min(standbyDelay, half))
 	case s.hasFailed(r):
 		return r.Claim, r.Next.Add(min(standbyDelay, half) / 2)
@@ -59,7 +60,7 @@ func (s *standby) plan(r jobrecord.Record, times *expression, now time.Time, may
 
 // hasFailed reports whether the next run is the retry of a due time that has failed on this instance.
 func (s *standby) hasFailed(r jobrecord.Record) bool {
-	return r.State == jobrecord.Failed && r.Next.Equal(r.RetryAt) && r.Due.Equal(s.failed.Due)
+	return r.State == jobrecord.Failed && r.Next.Equal(r.RetryAt) && r.Due.Equal(s.failedDue)
 }
 
 // awaitRunner is the step of a job that another instance has started. It waits for the end of

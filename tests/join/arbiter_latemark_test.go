@@ -212,3 +212,71 @@ func TestLowerGraceShortensTheWaitAfterACrash(t *testing.T) {
 		})
 	}
 }
+
+// The restored log lacks a lock that a remote program still holds, so its voter cannot vouch for the cluster's end.
+func TestOutdatedLogDoesNotCloseTheRecord(t *testing.T) {
+	for _, databaseStopsFirst := range []bool{false, true} {
+		onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+			disk := clusterhooks.OfDeployment(s.Deployment).DiskOf(old.Name())
+			s.Kill(old)
+			image := clusterhooks.Disk{State: disk.State, Log: copyOf(t, disk.Log.Reopen())}
+			resumed := s.Restart(old)
+			s.Settle()
+			held := s.hold(s.Dial(), "invoice", 3*usualTTL)
+			time.Sleep(4 * time.Second)
+			s.Kill(resumed)
+
+			*disk = image
+			outdated := s.Restart(old)
+			if time.Sleep(2 * time.Second); databaseStopsFirst {
+				s.Arbiter().Down()
+			}
+			s.Stop(outdated)
+			s.Arbiter().Heal()
+			if s.awaitLock(s.RestartEmpty(old).Client(), "invoice", 2*healTime); held.Err() == nil {
+				t.Errorf("two holders; the database has stopped first: %t", databaseStopsFirst)
+			}
+		})
+	}
+}
+
+// The voter wakes without its database, so it does not know that it was replaced.
+func TestLateMarkOfAReplacedVoterIsVoid(t *testing.T) {
+	onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+		disk := clusterhooks.OfDeployment(s.Deployment).DiskOf(old.Name())
+		s.Arbiter().Cut(old)
+		s.Pause(old)
+		successor := s.Start("")
+		s.Cut(old, successor)
+		held := s.awaitLock(successor.Client(), "invoice", 2*healTime)
+		s.Resume(old)
+		if s.Stop(old); disk.LateMark == nil {
+			t.Fatal("the instance has left no late mark")
+		}
+		s.Arbiter().Heal()
+		s.Arbiter().Cut(successor) // so it cannot repair the record
+		s.Pause(successor)
+		next := s.RestartEmpty(old)
+		s.Cut(next, successor)
+		s.Resume(successor)
+		if s.awaitLock(next.Client(), "invoice", healTime); held.Err() == nil {
+			t.Error("two holders")
+		}
+	})
+}
+
+// Each start inherits the wait for the lock, and must pass it on.
+func TestHeldLockOutlastsSeveralReboots(t *testing.T) {
+	onMachine(t, func(t *testing.T, s *site, only *testcluster.Instance) {
+		held := s.hold(only.Client(), "invoice", 2*time.Minute)
+		stopsAt := held.Lock().ExpiresAt
+		for range 3 {
+			s.stopAfterTheDatabase(only, 0)
+			only = s.RestartEmpty(only)
+			s.grantsWithin(8*time.Second, only.Client())
+		}
+		if s.awaitLock(only.Client(), "invoice", 3*time.Minute); time.Now().Before(stopsAt) {
+			t.Errorf("the lock is granted %v before its end", time.Until(stopsAt))
+		}
+	})
+}

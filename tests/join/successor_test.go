@@ -202,3 +202,33 @@ func TestLeaderOutlastsTheTakeoverOfAPair(t *testing.T) {
 		})
 	}
 }
+
+// The instance is closed under its leader, and the process goes on. So does the work, until its next renewal.
+func TestLeaderOfAClosedInstanceKeepsItsTTL(t *testing.T) {
+	t.Parallel()
+	for _, n := range []int{1, 3} {
+		withLeader(t, n, lead(client.WithTTL(time.Minute)), func(e electorate, leader *testcluster.Instance) {
+			gap := e.next(func() {
+				e.Stop(leader)
+				e.enter(e.Restart(leader))
+			})
+			if gap < 45*time.Second || gap > 70*time.Second {
+				t.Errorf("of %d instances, the successor has come after %v", n, gap)
+			}
+		})
+	}
+}
+
+// The second start finds the proof again, but the lock has gone to a living leader meanwhile.
+func TestProofOfAnEndSparesTheNextLeader(t *testing.T) {
+	t.Parallel()
+	withLeader(t, 3, lead(), func(e electorate, leader *testcluster.Instance) {
+		e.forget(leader)
+		e.next(func() { e.Kill(leader) })
+		e.Kill(e.Restart(leader)) // before it has reached the cluster
+		e.enter(e.Restart(leader))
+		if time.Sleep(30 * time.Second); e.count() != 2 {
+			t.Errorf("%d terms have begun, want 2", e.count())
+		}
+	})
+}

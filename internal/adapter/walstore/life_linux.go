@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
 	"golang.org/x/sys/unix"
@@ -25,9 +26,9 @@ var lifeID = regexp.MustCompile(`^[A-Z2-7]{16}$`)
 
 // A Life is a file that its process keeps locked. It implements instance.Life.
 //
-// The file names its ID, the boot, and its own device and inode. No other file has those while the process has
-// it open, and the process empties it before it lets go. So whoever can lock a file that names itself knows that
-// the process has ended. A frozen process keeps its lock. A copy, a snapshot, and a deleted file prove nothing.
+// The file names its ID, the boot, and its own device, inode and time of birth. No other file has those, and the
+// process empties it before it lets go. So whoever can lock a file that names itself knows that the process
+// has ended. A frozen process keeps its lock. A copy, a snapshot, and a deleted file prove nothing.
 type Life struct {
 	id, path string
 	// fd is -1 after Close. It is no os.File, because the garbage collector would close that.
@@ -104,7 +105,16 @@ func lockLife(path, id string, flags int) (*Life, error) {
 func (l *Life) text(boot string) (string, error) {
 	var file unix.Stat_t
 	err := unix.Fstat(l.fd, &file)
-	return fmt.Sprintln(lifeFormat, l.id, boot, file.Dev, file.Ino), err
+	return fmt.Sprintln(lifeFormat, l.id, boot, file.Dev, file.Ino, birthOf(l.fd)), err
+}
+
+// birthOf tells an erased file from a backup of it that has got its inode. It is 0 if the system does not tell.
+func birthOf(fd int) int64 {
+	var file unix.Statx_t
+	if unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 {
+		return 0
+	}
+	return time.Unix(file.Btime.Sec, int64(file.Btime.Nsec)).UnixNano()
 }
 
 func (l *Life) provesEnd(boot string) bool {

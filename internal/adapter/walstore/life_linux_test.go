@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -134,13 +135,14 @@ func TestFileOfALivingProcessProvesNothingElsewhere(t *testing.T) {
 // A second mount of an overlay shows the file with its inode, but on another device, and without its lock.
 // A restored image of the machine shows it in another boot.
 func TestUnlockedFileMustMatchInEachField(t *testing.T) {
-	for field, name := range []string{"format", "ID", "boot", "device", "inode", "nothing"} {
+	for field, name := range []string{"format", "ID", "boot", "device", "inode", "birth", "nothing"} {
 		m := machineWith(filepath.Join(t.TempDir(), "place"))
 		l, _ := beginLife(t, m)
+		birth := birthOf(l.fd)
 		checkLife(t, l.Close())
 		var file unix.Stat_t
 		checkLife(t, unix.Stat(l.path, &file))
-		fields, want := strings.Fields(fmt.Sprintln(1, l.id, m.Boot, file.Dev, file.Ino)), l.id
+		fields, want := strings.Fields(fmt.Sprintln(1, l.id, m.Boot, file.Dev, file.Ino, birth)), l.id
 		if field < len(fields) {
 			fields[field], want = fields[field]+"0", ""
 		}
@@ -183,5 +185,35 @@ func TestLifeNeedsABootAndAPlace(t *testing.T) {
 	m.Lasting = append(m.Lasting, filepath.Join(t.TempDir(), "place"))
 	if own, _ := beginLife(t, m); filepath.Dir(own.path) != m.Lasting[1] {
 		t.Errorf("the file is %s", own.path)
+	}
+}
+
+// The instance has ended, but its process goes on. ext4 and XFS give the restored file the inode that has just become free.
+func TestErasedLifeProvesNothingWhenItIsRestored(t *testing.T) {
+	m := machineWith(filepath.Join(t.TempDir(), "place"))
+	closed, _ := beginLife(t, m)
+	if birthOf(closed.fd) == 0 {
+		t.Skip("this file system has no times of birth")
+	}
+	backup, err := os.ReadFile(closed.path)
+	checkLife(t, err)
+	awaitTickOfFileTimes(t, closed.path)
+	checkLife(t, closed.Erase())
+	checkLife(t, os.WriteFile(closed.path, backup, 0o600))
+	if ended := endedOn(t, m); ended != "" {
+		t.Errorf("it counts as ended: %s", ended)
+	}
+}
+
+// awaitTickOfFileTimes returns when new files get a later time than the file has.
+func awaitTickOfFileTimes(t *testing.T, path string) {
+	file, err := os.Stat(path)
+	checkLife(t, err)
+	for probe := filepath.Join(filepath.Dir(path), "probe"); ; {
+		checkLife(t, os.WriteFile(probe, []byte("x"), 0o600))
+		written, err := os.Stat(probe)
+		if checkLife(t, err); written.ModTime().After(file.ModTime().Add(10 * time.Millisecond)) { // a birth gets the coarse time
+			return
+		}
 	}
 }

@@ -19,6 +19,8 @@ const (
 	lifeFormat = 1
 	// lifeTries allows for other starts, which take a new file for an erased one until it is locked.
 	lifeTries = 3
+	// maxEndedLives bounds what a crash loop leaves behind. Each costs the next start a descriptor, and a search of all locks.
+	maxEndedLives = 32
 )
 
 // lifeID is as long as the random part of a generated ClientID. A shorter one could occur in the IDs of others.
@@ -36,7 +38,7 @@ type Life struct {
 }
 
 // BeginLife locks a new file for this process, in the first lasting place, or else in memory. own is nil if none is fit.
-// ended are the files with that name whose processes have ended. It removes those that prove nothing.
+// ended are the files with that name whose processes have ended. It removes those that prove nothing, or are too many.
 func BeginLife(m Machine, name string) (own *Life, ended []*Life) {
 	if m.Boot == "" {
 		return nil, nil
@@ -49,7 +51,7 @@ func BeginLife(m Machine, name string) (own *Life, ended []*Life) {
 		l, err := lockLife(path, strings.TrimPrefix(filepath.Base(path), files.Name+"-"), 0)
 		switch {
 		case err != nil: // its process lives, or another start has it
-		case l.provesEnd(m.Boot):
+		case len(ended) < maxEndedLives && l.provesEnd(m.Boot):
 			ended = append(ended, l)
 		default:
 			_ = l.remove() // if it stays, it only takes space

@@ -217,3 +217,17 @@ func awaitTickOfFileTimes(t *testing.T, path string) {
 		}
 	}
 }
+
+// Each process exits without Close, and before it has reached a cluster.
+func TestCrashLoopLeavesFewLives(t *testing.T) {
+	m := machineWith(filepath.Join(t.TempDir(), "place"))
+	for range 100 {
+		own, ended := beginLife(t, m)
+		for _, l := range append(ended, own) {
+			checkLife(t, l.Close())
+		}
+	}
+	if left, _ := os.ReadDir(m.Lasting[0]); len(left) != maxEndedLives+1 {
+		t.Errorf("%d files are left", len(left))
+	}
+}

@@ -22,7 +22,7 @@ var ErrNotLeader = errors.New("this instance does not lead")
 
 // Elector is a gocron.Elector that lets one scheduler run all jobs. Pass new(Elector) to
 // gocron.WithDistributedElector, and call Run in a goroutine.
-// If the leader dies, all ticks are skipped until its lock expires.
+// If the leader dies, all ticks are skipped until its lock expires, or its restart releases that: see client.Lead.
 type Elector struct {
 	hold      atomic.Pointer[context.Context] // of the last time that this instance has led
 	candidate atomic.Pointer[candidate]       // nil until Run is called

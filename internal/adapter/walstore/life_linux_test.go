@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -229,5 +230,38 @@ func TestCrashLoopLeavesFewLives(t *testing.T) {
 	}
 	if left, _ := os.ReadDir(m.Lasting[0]); len(left) != maxEndedLives+1 {
 		t.Errorf("%d files are left", len(left))
+	}
+}
+
+// Other machines may mount a volume, too, and need not see its locks.
+func TestLifeIsNeverOnAVolume(t *testing.T) {
+	volume := filepath.Join(t.TempDir(), "volume")
+	dead, _ := beginLife(t, machineWith(volume))
+	checkLife(t, dead.Close())
+	if own, ended := BeginLife(Machine{Boot: "boot-1", Places: []string{volume}, Persistent: []string{volume}}, "service"); own != nil || ended != nil {
+		t.Errorf("a start has used the volume: %v, %v", own, ended)
+	}
+}
+
+// Containers share a host name and a place, and their instances open and close at the same time.
+func TestConcurrentStartsTakeNobodyForDead(t *testing.T) {
+	m := machineWith(filepath.Join(t.TempDir(), "place"))
+	var starts sync.WaitGroup
+	for range 4 {
+		starts.Go(func() {
+			for range 100 {
+				own, ended := BeginLife(m, "service")
+				for _, l := range ended {
+					t.Errorf("%s counts as ended: %v", l.ID(), l.Close())
+				}
+				if own != nil && own.Erase() != nil { // the others may have spoilt all its tries
+					t.Error("a life was not erased")
+				}
+			}
+		})
+	}
+	starts.Wait()
+	if left, _ := os.ReadDir(m.Lasting[0]); len(left) > 0 {
+		t.Errorf("files are left: %v", left)
 	}
 }

@@ -14,7 +14,7 @@ func (c *Cluster) cleanup() {
 	c.tb.Helper()
 	defer c.tellSeed()
 	c.Heal()
-	for i := range c.roll.list() {
+	for i := range c.members.list() {
 		c.MendDisk(i)
 		c.SkewRate(i, 0)
 		c.Resume(i)
@@ -46,7 +46,7 @@ func (c *Cluster) end() {
 			_ = cl.remote.Close() // always nil
 		}
 	}
-	for i := range c.roll.list() {
+	for i := range c.members.list() {
 		c.crash(i, (*faultyDisk).keep)
 	}
 	c.mu.work.Wait()
@@ -66,7 +66,7 @@ func (c *Cluster) compare() {
 		return same
 	})
 	first, set := uint64(0), false
-	for _, m := range c.roll.list() {
+	for _, m := range c.members.list() {
 		hash, ok := hashes[m.name]
 		if ok && set && hash != first {
 			c.tb.Errorf("testcluster: the lock tables differ: %x", hashes)
@@ -81,7 +81,7 @@ func (c *Cluster) compare() {
 // serves reports whether a member can speak for a majority: some of those that
 // are down may belong to the cluster no more.
 func (c *Cluster) serves() bool {
-	for i := range c.roll.list() {
+	for i := range c.members.list() {
 		n := c.running(i)
 		if n == nil || hasEnded(n) {
 			continue
@@ -97,7 +97,7 @@ func (c *Cluster) serves() bool {
 }
 
 func (c *Cluster) countRunning() (n int) {
-	for i := range c.roll.list() {
+	for i := range c.members.list() {
 		if node := c.running(i); node != nil && !c.hasGone(i, node) {
 			n++
 		}
@@ -108,7 +108,7 @@ func (c *Cluster) countRunning() (n int) {
 // hasGone reports whether a member has ended because FailDisk broke its disk,
 // LoseDisk took it, or it was removed.
 func (c *Cluster) hasGone(i int, n *raftlock.Node) bool {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	lost := m.mu.lost
 	m.mu.Unlock()
@@ -119,7 +119,7 @@ func (c *Cluster) hasGone(i int, n *raftlock.Node) bool {
 func (c *Cluster) hashes() (map[string]uint64, bool) {
 	hashes := map[string]uint64{}
 	var common uint64
-	for i, m := range c.roll.list() {
+	for i, m := range c.members.list() {
 		n := c.running(i)
 		if n == nil || c.hasGone(i, n) {
 			continue

@@ -101,7 +101,7 @@ func (c *Client) at() (client.Client, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	members := len(c.cluster.roll.list())
+	members := len(c.cluster.members.list())
 	for tried := range members {
 		i := (c.mu.member + tried) % members
 		node := c.cluster.running(i)
@@ -109,7 +109,7 @@ func (c *Client) at() (client.Client, error) {
 			continue
 		}
 		if node != c.mu.node {
-			c.mu.member, c.mu.node, c.mu.local = i, node, as(backend.Caller{Asker: c.asker}, outside{node.Client(), c.cluster.roll.list()[i].warp})
+			c.mu.member, c.mu.node, c.mu.local = i, node, as(backend.Caller{Asker: c.asker}, outside{node.Client(), c.cluster.members.list()[i].warp})
 			if c.mu.policy != nil {
 				c.mu.local.SetRetryPolicy(*c.mu.policy)
 			}
@@ -174,7 +174,7 @@ func (c *Client) GetLeaderAddress() string {
 // IsConnected reports whether the client is connected to a member that knows a leader.
 func (c *Client) IsConnected() bool {
 	cl, err := c.at()
-	l, _ := c.machine.way()
+	l, _ := c.machine.currentLine()
 	return err == nil && !l.isBroken() && cl.IsConnected()
 }
 

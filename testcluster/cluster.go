@@ -41,8 +41,8 @@ type Cluster struct {
 	limits  raftlock.Limits
 	snaps   raftlock.Snapshots
 	readmit bool
-	roll    roll
-	front   *front     // nil unless WithGRPC
+	members memberList
+	servers *serverSet // nil unless WithGRPC
 	rest    *loop.Rest // nil outside of a bubble
 	journal journal
 	watch   watch
@@ -139,11 +139,11 @@ func New(tb testing.TB, size int, opts ...Option) *Cluster {
 	c.network.Seed = c.seed
 	c.watch.recorder = history.New()
 	for range size {
-		c.roll.enter(c.seed)
+		c.members.add(c.seed)
 	}
 	c.makeDisks()
 	tb.Cleanup(c.cleanup)
-	for i := range c.roll.list() {
+	for i := range c.members.list() {
 		c.start(i)
 	}
 	c.Leader()
@@ -154,12 +154,12 @@ func New(tb testing.TB, size int, opts ...Option) *Cluster {
 // the meeting of empty members takes a while and is not what is tested here.
 func (c *Cluster) makeDisks() {
 	ids := map[string]raftlock.MemberID{}
-	for _, m := range c.roll.list() {
+	for _, m := range c.members.list() {
 		id := rand.Uint64() >> 1
 		ids[m.name] = raftlock.MemberID{NodeID: id, Incarnation: id}
 	}
 	clusterID := rand.Uint64() >> 1
-	for _, m := range c.roll.list() {
+	for _, m := range c.members.list() {
 		born := raftlock.Identity{Name: m.name, ClusterName: clusterName, Incarnation: ids[m.name].Incarnation}
 		formed := born
 		formed.ClusterID, formed.Members = clusterID, ids
@@ -188,7 +188,7 @@ const clusterName = "testcluster"
 // start starts a member that is down on the disk that it left.
 func (c *Cluster) start(i int) {
 	c.tb.Helper()
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	if n := c.running(i); n != nil && hasEnded(n) {
 		c.crash(i, (*faultyDisk).keep) // it ended by itself
 	}
@@ -206,15 +206,15 @@ func (c *Cluster) start(i int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.node, m.mu.former, m.mu.removed = node, node, false
-	if c.front != nil {
-		c.front.open(clientAddress(i), node, m.mu.hold.process)
+	if c.servers != nil {
+		c.servers.open(clientAddress(i), node, m.mu.hold.process)
 	}
 }
 
 // equip gives member i its disk and its network for one run. At its first start on that disk,
 // its InitialCluster is present.
 func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.disk = m.mu.disk.Reopen()
@@ -233,7 +233,7 @@ func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
 
 // clientAddress is where member i serves clients, "" if it does not.
 func (c *Cluster) clientAddress(i int) string {
-	if c.front == nil {
+	if c.servers == nil {
 		return ""
 	}
 	return clientAddress(i)
@@ -243,7 +243,7 @@ func (c *Cluster) clientAddress(i int) string {
 func (c *Cluster) Node(i int) *raftlock.Node {
 	c.tb.Helper()
 	if !c.isAlive("Node") {
-		return c.roll.list()[i].last()
+		return c.members.list()[i].last()
 	}
 	c.watch.partial.Store(true) // what the test does with its client, nobody sees
 	return c.node(i)
@@ -268,7 +268,7 @@ func (m *member) last() *raftlock.Node {
 
 // running returns member i, nil when it is down.
 func (c *Cluster) running(i int) *raftlock.Node {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.mu.node
@@ -291,12 +291,12 @@ func (c *Cluster) Leader() int {
 // leader returns the member that leads by its own word and that of a majority.
 func (c *Cluster) leader() int {
 	follows := map[string]string{}
-	for i, m := range c.roll.list() {
+	for i, m := range c.members.list() {
 		if n := c.awake(i); n != nil {
 			follows[m.name], _ = n.Leader()
 		}
 	}
-	for i, m := range c.roll.list() {
+	for i, m := range c.members.list() {
 		n := c.awake(i)
 		if n != nil && n.IsLeader() && isReady(n) && c.elected(n, m.name, follows) {
 			return i
@@ -327,7 +327,7 @@ func (c *Cluster) belong() int { return len(c.present()) }
 
 // wasRemoved reports whether member i has ended because it was removed.
 func (c *Cluster) wasRemoved(i int) bool {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if n := m.mu.node; n != nil {
@@ -392,7 +392,7 @@ func explained(err error, lost bool) bool {
 
 // crash stops a member; take leaves its disk as it will find it.
 func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bool {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.busy <- struct{}{}
 	defer func() { <-m.busy }()
 	return c.stop(i, take)
@@ -400,7 +400,7 @@ func (c *Cluster) crash(i int, take func(*faultyDisk) *raftlock.MemoryStorage) b
 
 // stop is crash for a caller that has the member's token.
 func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bool {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	node, transport, in := m.mu.node, m.mu.transport, m.mu.instance
 	m.mu.node = nil
@@ -414,8 +414,8 @@ func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bo
 	if node == nil {
 		return false
 	}
-	if c.front != nil {
-		defer c.front.shut(clientAddress(i)).stop()
+	if c.servers != nil {
+		defer c.servers.shut(clientAddress(i)).stop()
 	}
 	m.warp.Resume()       // so that it can end
 	_ = transport.Close() // the network in memory has no error to tell
@@ -452,7 +452,7 @@ func (c *Cluster) Isolate(i int) {
 	if !c.isAlive("Isolate") {
 		return
 	}
-	c.network.Isolate(c.roll.list()[i].addr)
+	c.network.Isolate(c.members.list()[i].addr)
 }
 
 // Partition splits the members into groups that cannot reach each other until Heal is called. A
@@ -462,13 +462,13 @@ func (c *Cluster) Partition(groups ...[]int) {
 		return
 	}
 	var addrs [][]string
-	for _, m := range c.roll.list() {
+	for _, m := range c.members.list() {
 		addrs = append(addrs, []string{m.addr})
 	}
 	for _, group := range groups {
 		var names []string
 		for _, i := range group {
-			names = append(names, c.roll.list()[i].addr)
+			names = append(names, c.members.list()[i].addr)
 		}
 		addrs = append(addrs, names)
 	}

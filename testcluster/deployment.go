@@ -75,7 +75,7 @@ type Deployment struct {
 	running  []*Instance
 	started  int
 	dialed   int
-	front    *front
+	servers  *serverSet
 	arbiter  *Arbiter
 	ending   sync.WaitGroup
 	serve    func(context.Context, *Instance) error // nil without Serve
@@ -172,7 +172,7 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 	}
 	d := &Deployment{tb: tb, cfg: cfg, network: memnet.New(), recorder: newDeploymentHistory(), listed: map[string]listing{}}
 	d.deploymentHookCarrier = clusterhooks.CarryDeployment(deploymentHooks{d})
-	d.front = &front{doors: map[string]*door{}}
+	d.servers = &serverSet{running: map[string]*memberServer{}}
 	d.arbiter = &Arbiter{dice: dice(cfg.Seed, "arbiter", "")}
 	tb.Cleanup(func() {
 		d.Heal()
@@ -362,7 +362,7 @@ func (d *Deployment) end(instances []*Instance, how func(*Instance) error) (wait
 				}
 			}
 			i.port.cut()
-			i.port.door.stop()
+			i.port.server.stop()
 			d.network.Retire(i.transport.Addr())
 			d.mu.Lock()
 			defer d.mu.Unlock()

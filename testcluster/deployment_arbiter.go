@@ -159,7 +159,7 @@ func (l arbiterLink) travel(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if !l.from.process.stand() {
+	if !l.from.process.waitWhilePaused() {
 		return errAnswerLost
 	}
 	return nil

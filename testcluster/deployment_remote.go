@@ -59,7 +59,7 @@ func (d *Deployment) connect(ctx context.Context, addr string) (net.Conn, error)
 			addr = listed[0]
 		}
 	}
-	conn, err := d.front.dial(ctx, addr)
+	conn, err := d.servers.dial(ctx, addr)
 	if err != nil {
 		<-ctx.Done()
 	}
@@ -69,14 +69,14 @@ func (d *Deployment) connect(ctx context.Context, addr string) (net.Conn, error)
 // clientPort is where an instance serves remote clients.
 type clientPort struct {
 	service *lockservice.Service
-	door    *door
+	server  *memberServer
 	cut     func() // breaks the connections; it may be called again
 }
 
 func (d *Deployment) openClientPort(i *Instance) *clientPort {
 	addr := i.transport.Addr()
 	service := lockservice.New(lockservice.Config{Backend: i.core.Backend(), Cluster: i.core.ClusterID, Leader: i.core.Leader, Voters: i.core.Voters})
-	return &clientPort{service, d.front.serve(addr, service, *i.process), sync.OnceFunc(func() { d.front.shut(addr) })}
+	return &clientPort{service, d.servers.serve(addr, service, *i.process), sync.OnceFunc(func() { d.servers.shut(addr) })}
 }
 
 // close stops the service, and takes the steps of embed.Member.Close.
@@ -94,6 +94,6 @@ func (i *Instance) close() error {
 	_ = i.port.service.Drain(ctx) // the node fails the calls that are late
 	err := i.core.Close()
 	defer time.AfterFunc(time.Second/2, i.port.cut).Stop()
-	i.port.door.server.GracefulStop()
+	i.port.server.server.GracefulStop()
 	return err
 }

@@ -135,7 +135,7 @@ func (d *faultyDisk) Append(hard *raftpb.HardState, entries []*raftpb.Entry) err
 		err = d.MemoryStorage.Append(hard, entries)
 	}
 	d.mu.Unlock()
-	d.process.stand() // the answer comes to a process that goes on
+	d.process.waitWhilePaused() // the answer comes to a process that goes on
 	return err
 }
 
@@ -181,7 +181,7 @@ func (c *Cluster) HangDisk(i int) {
 	if !c.isAlive("HangDisk") {
 		return
 	}
-	c.roll.list()[i].faults.hang()
+	c.members.list()[i].faults.hang()
 }
 
 // FailDisk makes all writes to member i's disk fail until MendDisk is called. The member fails at
@@ -191,7 +191,7 @@ func (c *Cluster) FailDisk(i int) {
 	if !c.isAlive("FailDisk") {
 		return
 	}
-	c.roll.list()[i].faults.fail(errDiskFails)
+	c.members.list()[i].faults.fail(errDiskFails)
 }
 
 // MendDisk undoes HangDisk, FailDisk and DelayDisk for member i. The test's cleanup repairs all
@@ -200,7 +200,7 @@ func (c *Cluster) MendDisk(i int) {
 	if !c.isAlive("MendDisk") {
 		return
 	}
-	c.roll.list()[i].faults.mend()
+	c.members.list()[i].faults.mend()
 }
 
 // LoseDisk crashes member i if it is running, and erases its disk. After Restart, the member fails
@@ -210,7 +210,7 @@ func (c *Cluster) LoseDisk(i int) {
 	if !c.isAlive("LoseDisk") {
 		return
 	}
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.busy <- struct{}{}
 	defer func() { <-m.busy }()
 	c.stop(i, (*faultyDisk).keep)
@@ -225,7 +225,7 @@ func (c *Cluster) DelayDisk(i int, delay, jitter time.Duration) {
 	if !c.isAlive("DelayDisk") {
 		return
 	}
-	c.roll.list()[i].faults.slow(max(0, delay), max(0, jitter))
+	c.members.list()[i].faults.slow(max(0, delay), max(0, jitter))
 }
 
 // LoseUnsynced is like Crash, but simulates a power failure. Unsynced data may be lost, and a write

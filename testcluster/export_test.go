@@ -38,7 +38,7 @@ func (c *Cluster) FailDiskWith(i int, err error) {
 	if !c.isAlive("FailDiskWith") {
 		return
 	}
-	c.roll.list()[i].faults.fail(err)
+	c.members.list()[i].faults.fail(err)
 }
 
 // Journal is what keeps the members' log.

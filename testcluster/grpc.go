@@ -23,7 +23,7 @@ import (
 // [Cluster.ClientConfig]. When a member crashes, its connections are dropped without a graceful
 // shutdown.
 func WithGRPC() Option {
-	return func(c *Cluster) { c.front = &front{doors: map[string]*door{}} }
+	return func(c *Cluster) { c.servers = &serverSet{running: map[string]*memberServer{}} }
 }
 
 // ClientConfig returns a configuration with which client.Dial can reach the cluster. Its endpoints
@@ -35,14 +35,14 @@ func (c *Cluster) ClientConfig() client.Config {
 		return client.Config{}
 	}
 	c.watch.partial.Store(true) // a client.Dial with it is nobody's to see
-	if c.front == nil {
+	if c.servers == nil {
 		c.tb.Fatal("testcluster: ClientConfig needs a cluster made WithGRPC")
 	}
 	cfg := client.DefaultClientConfig()
-	for i := range c.roll.list() {
+	for i := range c.members.list() {
 		cfg.Endpoints = append(cfg.Endpoints, clientAddress(i))
 	}
-	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(c.front.dial)}
+	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(c.servers.dial)}
 	cfg.Stream = client.StreamOn // as for a program without DialOptions
 	return cfg
 }
@@ -55,12 +55,12 @@ func (c *Cluster) Dial(cfg client.Config) *Client {
 	if !c.isAlive("Dial") {
 		return c.newClient(newMachine())
 	}
-	if c.front == nil {
+	if c.servers == nil {
 		c.tb.Fatal("testcluster: Dial needs a cluster made WithGRPC")
 	}
 	cl := c.newClient(newMachine())
 	cl.seen = c.watch.client(cl)
-	w := &wire{machine: cl.machine, front: c.front}
+	w := &wire{machine: cl.machine, servers: c.servers}
 	cfg.DialOptions = append(slices.Clone(cfg.DialOptions), grpc.WithContextDialer(w.dial),
 		grpc.WithChainUnaryInterceptor(w.intercept), grpc.WithChainStreamInterceptor(w.interceptStream))
 	cfg.Logger = cmp.Or(cfg.Logger, cl.logger)
@@ -77,16 +77,16 @@ func (c *Cluster) Dial(cfg client.Config) *Client {
 // (RFC 5737), and no name, which would be looked up.
 func clientAddress(i int) string { return fmt.Sprintf("192.0.2.%d:7001", i+1) }
 
-// front is the way of remote clients to the members.
-type front struct {
+// serverSet has the gRPC servers through which remote clients reach the members.
+type serverSet struct {
 	tls *tls.Config
 
-	mu    sync.Mutex
-	doors map[string]*door // of the members that run, by client address
+	mu      sync.Mutex
+	running map[string]*memberServer // of the members that run, by client address
 }
 
-// door is where one member serves.
-type door struct {
+// memberServer is the gRPC server of one member.
+type memberServer struct {
 	listener *bufconn.Listener
 	server   *grpc.Server
 	serving  sync.WaitGroup
@@ -96,55 +96,55 @@ type door struct {
 }
 
 // open has a member serve.
-func (f *front) open(address string, node *raftlock.Node, p process) {
-	f.serve(address, lockservice.New(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader}), p)
+func (s *serverSet) open(address string, node *raftlock.Node, p process) {
+	s.serve(address, lockservice.New(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader}), p)
 }
 
-func (f *front) serve(address string, service *lockservice.Service, p process) *door {
-	d := &door{listener: bufconn.Listen(64 << 10), server: lockservice.NewServer(service, f.tls)}
-	service.RegisterStream(d.server)
-	d.serving.Go(func() { _ = d.server.Serve(stoppable{d.listener, p}) }) // until shut; it has nothing else to tell
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.doors[address] = d
-	return d
+func (s *serverSet) serve(address string, service *lockservice.Service, p process) *memberServer {
+	m := &memberServer{listener: bufconn.Listen(64 << 10), server: lockservice.NewServer(service, s.tls)}
+	service.RegisterStream(m.server)
+	m.serving.Go(func() { _ = m.server.Serve(stoppable{m.listener, p}) }) // until shut; it has nothing else to tell
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running[address] = m
+	return m
 }
 
 // shut breaks a member's connections. Its calls end when the member does.
-func (f *front) shut(address string) *door {
-	f.mu.Lock()
-	d := f.doors[address]
-	delete(f.doors, address)
-	f.mu.Unlock()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, conn := range d.conns {
+func (s *serverSet) shut(address string) *memberServer {
+	s.mu.Lock()
+	m := s.running[address]
+	delete(s.running, address)
+	s.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, conn := range m.conns {
 		_ = conn.Close() // in memory: no error
 	}
-	d.conns = nil
-	return d
+	m.conns = nil
+	return m
 }
 
 // stop ends what shut has cut off.
-func (d *door) stop() {
-	d.server.Stop()
-	d.serving.Wait()
+func (m *memberServer) stop() {
+	m.server.Stop()
+	m.serving.Wait()
 }
 
 // dial connects to the member that serves at address.
-func (f *front) dial(ctx context.Context, address string) (net.Conn, error) {
-	f.mu.Lock()
-	d := f.doors[address]
-	f.mu.Unlock()
-	if d == nil {
+func (s *serverSet) dial(ctx context.Context, address string) (net.Conn, error) {
+	s.mu.Lock()
+	m := s.running[address]
+	s.mu.Unlock()
+	if m == nil {
 		return nil, &net.OpError{Op: "dial", Net: "mem", Err: syscall.ECONNREFUSED}
 	}
-	conn, err := d.listener.DialContext(ctx)
+	conn, err := m.listener.DialContext(ctx)
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.conns = append(d.conns, conn)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.conns = append(m.conns, conn)
 	return conn, nil
 }

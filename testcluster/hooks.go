@@ -18,14 +18,14 @@ type hookCarrier = clusterhooks.Carrier
 // hooks implements [clusterhooks.Hooks], which documents the methods.
 type hooks struct{ *Cluster }
 
-func (c hooks) SetTLS(server *tls.Config) { c.front.tls = server }
+func (c hooks) SetTLS(server *tls.Config) { c.servers.tls = server }
 func (c hooks) SetTick(d time.Duration)   { c.tick = d }
 func (c hooks) CheckPeerCertificates()    { c.network.Certified = true }
 func (c hooks) DisableRest()              { c.rest = nil }
 func (c hooks) DiskError() error          { return errDiskFails }
 
 func (c hooks) Connect(ctx context.Context, address string) (net.Conn, error) {
-	return c.front.dial(ctx, address)
+	return c.servers.dial(ctx, address)
 }
 
 func (c hooks) LogText() string {
@@ -48,8 +48,8 @@ func (c hooks) Enter() (i int, name, addr string) {
 	if !c.isAlive("Enter") {
 		return -1, "", ""
 	}
-	i = c.roll.enter(c.seed)
-	m := c.roll.list()[i]
+	i = c.members.add(c.seed)
+	m := c.members.list()[i]
 	return i, m.name, m.addr
 }
 
@@ -57,7 +57,7 @@ func (c hooks) Configure(i int, others ...int) {
 	if !c.isAlive("Configure") {
 		return
 	}
-	all := c.roll.list()
+	all := c.members.list()
 	m := all[i]
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -71,13 +71,13 @@ func (c hooks) Move(i int) string {
 	if !c.isAlive("Move") {
 		return ""
 	}
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.addr += "-moved"
 	return m.addr
 }
 
 func (c hooks) KeepDisk(i int) (putBack func()) {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	disk, initial := m.mu.disk, m.mu.initial
@@ -97,7 +97,7 @@ func (c hooks) Unstart(i int) {
 	_, found := c.load(i)
 	id := *found.Identity
 	id.Started = false
-	m, disk := c.roll.list()[i], raftlock.NewMemoryStorage()
+	m, disk := c.members.list()[i], raftlock.NewMemoryStorage()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	born := raftlock.Identity{Name: id.Name, ClusterName: id.ClusterName, Incarnation: id.Incarnation}
@@ -132,7 +132,7 @@ func (c hooks) HasCluster(i int) bool {
 
 func (c hooks) Wake(i int) {
 	if c.isAlive("Wake") {
-		c.roll.list()[i].warp.Wake()
+		c.members.list()[i].warp.Wake()
 	}
 }
 
@@ -150,7 +150,7 @@ func (c hooks) TryOpen(i int) error {
 // load loads the disk of member i, which is down.
 func (c *Cluster) load(i int) (*raftlock.MemoryStorage, raftlock.Recovered) {
 	c.tb.Helper()
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.disk = m.mu.disk.Reopen()

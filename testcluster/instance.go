@@ -7,14 +7,14 @@ import "github.com/raftlock/raftlock/client"
 // higher i, it is a non-member's gRPC client, which requires [WithGRPC].
 func (c *Cluster) Instance(i int) *Client {
 	c.tb.Helper()
-	if i < len(c.roll.list()) {
+	if i < len(c.members.list()) {
 		return c.ClientOn(i)
 	}
-	if c.front == nil {
+	if c.servers == nil {
 		c.tb.Fatalf("testcluster: instance %d is not a member: it needs a cluster made WithGRPC", i)
 	}
 	cfg := client.DefaultClientConfig()
-	for member := range c.roll.list() {
+	for member := range c.members.list() {
 		cfg.Endpoints = append(cfg.Endpoints, clientAddress(member))
 	}
 	return c.Dial(cfg)

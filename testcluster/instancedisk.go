@@ -63,7 +63,7 @@ func (f markFile) Load() []byte  { return f.disk.LateMark }
 func (f markFile) Remove() error { return f.Save(nil) }
 
 func (f markFile) Save(mark []byte) error {
-	if !f.disk.process.stand() {
+	if !f.disk.process.waitWhilePaused() {
 		return raftlock.ErrClosed
 	}
 	f.disk.LateMark = mark

@@ -17,10 +17,10 @@ import (
 // After UseJoin, each member of a Cluster runs inside an instance, as with embed.Config.Join.
 // So one test serves both modes. The voters stay the same: changes of roles need a Deployment.
 
-func (c hooks) UseJoin() { c.roll.join, c.rest = true, nil }
+func (c hooks) UseJoin() { c.members.join, c.rest = true, nil }
 
 func (c hooks) JoinClient(i int) client.Client {
-	m := c.roll.list()[i]
+	m := c.members.list()[i]
 	m.mu.Lock()
 	in := m.mu.instance
 	m.mu.Unlock()
@@ -29,7 +29,7 @@ func (c hooks) JoinClient(i int) client.Client {
 
 func (c hooks) NonVoterClient() client.Client {
 	const name = "nonvoter"
-	addr := c.roll.address(name)
+	addr := c.members.address(name)
 	in, err := c.openInstance(raftlock.Config{
 		Name: name, ClusterName: clusterName, Transport: c.network.Transport(addr),
 		Logger: c.journal.logger(), TickInterval: c.tick, Limits: c.limits,
@@ -57,7 +57,7 @@ func (c *Cluster) clientOf(in *instance.Instance) client.Client {
 
 // open starts a member, alone or in its instance.
 func (c *Cluster) open(m *member, cfg raftlock.Config) (*raftlock.Node, error) {
-	if !c.roll.join {
+	if !c.members.join {
 		return raftlock.Open(cfg)
 	}
 	disk := cfg.Storage.(*faultyDisk)

@@ -16,7 +16,7 @@ func (c *Cluster) TransferLeadership(i int) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if err := c.node(from).TransferLeadership(ctx, c.roll.list()[i].name); err != nil {
+	if err := c.node(from).TransferLeadership(ctx, c.members.list()[i].name); err != nil {
 		c.tb.Fatalf("testcluster: transfer the leadership from member %d to member %d: %v", from, i, err)
 	}
 	c.wait("leader by transfer", func() bool { return c.leader() == i })

@@ -184,8 +184,8 @@ func (m *machine) free() {
 	m.resume((*clock.Warp).Resume)
 }
 
-// stand returns when the machine is not paused: its code does not run before.
-func (m *machine) stand() {
+// waitWhilePaused returns when the machine is not paused: its code does not run before.
+func (m *machine) waitWhilePaused() {
 	for resumed := m.paused(); resumed != nil; resumed = m.paused() {
 		<-resumed
 	}
@@ -198,9 +198,9 @@ func (m *machine) paused() <-chan struct{} {
 	return m.mu.resumed
 }
 
-// way returns the machine's line, and what is closed when the next one stands,
+// currentLine returns the machine's line, and what is closed when the next one stands,
 // nil if this one can be used.
-func (m *machine) way() (*line, <-chan struct{}) {
+func (m *machine) currentLine() (*line, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.line.isBroken() {

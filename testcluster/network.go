@@ -64,8 +64,8 @@ func (c *Cluster) links(method string, from, to int, do func(a, b string)) {
 	if !c.isAlive(method) {
 		return
 	}
-	for i, a := range c.roll.list() {
-		for j, b := range c.roll.list() {
+	for i, a := range c.members.list() {
+		for j, b := range c.members.list() {
 			if i != j && (from == Everyone || from == i) && (to == Everyone || to == j) {
 				do(a.addr, b.addr)
 			}
@@ -76,8 +76,8 @@ func (c *Cluster) links(method string, from, to int, do func(a, b string)) {
 // glanceAtMembers is how long Node.Members may take. It makes two round trips.
 func (c *Cluster) glanceAtMembers() time.Duration {
 	var slowest time.Duration
-	for _, a := range c.roll.list() {
-		for _, b := range c.roll.list() {
+	for _, a := range c.members.list() {
+		for _, b := range c.members.list() {
 			w := c.network.Weather(a.addr, b.addr)
 			slowest = max(slowest, w.Delay+w.Jitter)
 		}

@@ -17,8 +17,8 @@ type pausable struct {
 func (c pausable) Clock() clock.Clock { return c.process.clock }
 
 func whileRunning[Q, R any](ctx context.Context, p process, call func(context.Context, Q) (R, error), req Q) (R, error) {
-	p.stand()
-	defer p.stand()
+	p.waitWhilePaused()
+	defer p.waitWhilePaused()
 	return call(ctx, req)
 }
 

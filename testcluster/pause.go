@@ -17,7 +17,7 @@ import (
 func (c *Cluster) Pause(i int) {
 	c.tb.Helper()
 	if c.isAlive("Pause") && c.node(i) != nil {
-		c.roll.list()[i].warp.Pause()
+		c.members.list()[i].warp.Pause()
 	}
 }
 
@@ -25,7 +25,7 @@ func (c *Cluster) Pause(i int) {
 // does nothing if the member is not paused.
 func (c *Cluster) Resume(i int) {
 	if c.isAlive("Resume") {
-		c.roll.list()[i].warp.Resume()
+		c.members.list()[i].warp.Resume()
 	}
 }
 
@@ -35,13 +35,13 @@ func (c *Cluster) Resume(i int) {
 func (c *Cluster) SkewRate(i int, ppm float64) {
 	if c.isAlive("SkewRate") {
 		c.watch.skewed(ppm)
-		c.roll.list()[i].warp.SkewRate(ppm)
+		c.members.list()[i].warp.SkewRate(ppm)
 	}
 }
 
 // awake returns member i, nil when it is down or paused.
 func (c *Cluster) awake(i int) *raftlock.Node {
-	if c.roll.list()[i].warp.Paused() {
+	if c.members.list()[i].warp.Paused() {
 		return nil
 	}
 	return c.running(i)
@@ -62,14 +62,14 @@ func newProcess(own clock.Clock) process {
 
 // write waits while the process is paused, and then as long as a disk takes for a write.
 func (p process) write(disk *faults) error {
-	if !p.stand() {
+	if !p.waitWhilePaused() {
 		return raftlock.ErrClosed
 	}
 	return disk.meet(p.gone)
 }
 
-// stand waits while the member is paused, and reports whether it goes on.
-func (p process) stand() bool {
+// waitWhilePaused waits while the member is paused, and reports whether it goes on.
+func (p process) waitWhilePaused() bool {
 	p.clock.Await(p.gone)
 	select {
 	case <-p.gone:
@@ -92,7 +92,7 @@ func (n nic) Serve(accept func(raftlock.PeerStream)) error {
 
 // Dial implements raftlock.Transport.
 func (n nic) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
-	if !n.process.stand() {
+	if !n.process.waitWhilePaused() {
 		return nil, net.ErrClosed
 	}
 	s, err := n.Transport.Dial(ctx, addr)
@@ -112,7 +112,7 @@ type socket struct {
 
 // Send implements raftlock.PeerStream.
 func (s socket) Send(frame []byte) error {
-	if !s.process.stand() {
+	if !s.process.waitWhilePaused() {
 		return net.ErrClosed
 	}
 	return s.PeerStream.Send(frame)
@@ -121,7 +121,7 @@ func (s socket) Send(frame []byte) error {
 // Recv implements raftlock.PeerStream.
 func (s socket) Recv() ([]byte, error) {
 	frame, err := s.PeerStream.Recv()
-	if !s.process.stand() {
+	if !s.process.waitWhilePaused() {
 		return nil, net.ErrClosed
 	}
 	return frame, err
@@ -151,7 +151,7 @@ type clientConn struct {
 // Read implements net.Conn.
 func (c clientConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if !c.process.stand() {
+	if !c.process.waitWhilePaused() {
 		return 0, net.ErrClosed
 	}
 	return n, err
@@ -159,7 +159,7 @@ func (c clientConn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c clientConn) Write(b []byte) (int, error) {
-	if !c.process.stand() {
+	if !c.process.waitWhilePaused() {
 		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)

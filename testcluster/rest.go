@@ -7,7 +7,7 @@ import (
 // mayRest reports whether the members may skip idle time; see loop.Rest. They may not while a
 // fault makes one heartbeat differ from the next.
 func (c *Cluster) mayRest() bool {
-	members := c.roll.list()
+	members := c.members.list()
 	for _, from := range members {
 		if !from.warp.InStep() {
 			return false

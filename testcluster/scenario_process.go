@@ -115,7 +115,7 @@ func (s *Scenario) startProcess(index int, note string) {
 	name := fmt.Sprint("p", len(s.processes)+1)
 	p := &Process{scenario: s, name: name, index: index, dice: dice(s.seed, "process", name), exited: make(chan struct{})}
 	p.past = &past{firstSteps: map[*turn]time.Duration{}, grants: map[int64]*lockGrant{}}
-	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.roll.list())), p}
+	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.members.list())), p}
 	p.host = s.network.add(name, p, p.locks.machine)
 	ctx, label := newLabel(context.WithValue(context.Background(), processKey{}, p))
 	p.service, p.label = newService(ctx, s.t, "process "+name), label
@@ -166,7 +166,7 @@ func (p *Process) exit() {
 	<-p.service.ctx.Done()
 	p.noteLifetime(begun)
 	p.service.stop()
-	p.locks.machine.stand()
+	p.locks.machine.waitWhilePaused()
 	p.host.close()
 	_ = p.locks.Close() // always nil
 }
@@ -175,7 +175,7 @@ func (p *Process) exit() {
 func (p *Process) kill() {
 	p.service.killed.Store(true)
 	p.locks.Cut()
-	line, _ := p.locks.machine.way()
+	line, _ := p.locks.machine.currentLine()
 	line.end()
 	p.host.close()
 	p.service.cancel()

@@ -26,6 +26,6 @@ func diceSource(seed uint64, of, name string) *rand.PCG {
 // tellSeed tells a test that failed how to have the same faults again.
 func (c *Cluster) tellSeed() {
 	if c.tb.Failed() {
-		c.tb.Logf("testcluster: to repeat the same faults: testcluster.New(t, %d, testcluster.WithSeed(%d))", len(c.roll.list()), c.seed)
+		c.tb.Logf("testcluster: to repeat the same faults: testcluster.New(t, %d, testcluster.WithSeed(%d))", len(c.members.list()), c.seed)
 	}
 }

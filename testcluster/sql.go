@@ -163,7 +163,7 @@ func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, ru
 	case at.faultAfter == FaultLostCommit:
 		return sqldriver.ErrBroken
 	case at.faultAfter == FaultPause && op.Commits: // any other answer goes on to a step that the pause can delay
-		p.locks.machine.stand()
+		p.locks.machine.waitWhilePaused()
 		time.Sleep(deliveryTime) // the process notices its lost locks first
 	}
 	return err

@@ -87,7 +87,7 @@ func (at *step) await(ctx, abort context.Context) error {
 			return errDead
 		}
 		if at.delayed == nil { // the test has paused the client itself
-			p.locks.machine.stand()
+			p.locks.machine.waitWhilePaused()
 			continue
 		}
 		select {

@@ -29,8 +29,8 @@ type attempt[T any] func(context.Context, client.Client, retry.Call) (*T, error)
 // send makes a call from the client's machine. It goes on at another member when one is crashed.
 // The result is nil if no member has answered, or if a refusal shows that an earlier attempt has succeeded.
 func send[T any](ctx context.Context, c *Client, call retry.Call, try attempt[T]) (*T, error) {
-	c.machine.stand()
-	defer c.machine.stand()
+	c.machine.waitWhilePaused()
+	defer c.machine.waitWhilePaused()
 	call.Clock, call.Begun = c.Clock(), c.Clock().Now()
 	if c.remote != nil && !c.cluster.isOver() {
 		return try(ctx, c.remote, call)
@@ -139,7 +139,7 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 	for {
 		select {
 		case a := <-answered:
-			c.machine.stand()
+			c.machine.waitWhilePaused()
 			if c.machine.dropsAnswers() {
 				return answer[T]{lost: lost(ctx, failure.OutcomeUnknown, "the connection broke before the answer")}
 			}
@@ -151,7 +151,7 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 				expire := func() { t.end(ctx.Err(), callctx.ErrConnectionLost) }
 				defer time.AfterFunc(max(time.Until(deadline), 0)+retry.QueuedAfter, expire).Stop()
 			}
-			c.machine.stand()
+			c.machine.waitWhilePaused()
 			hangUp = nil
 			if !l.isDead() {
 				t.end(ctx.Err(), context.Cause(ctx))
@@ -162,7 +162,7 @@ func carry[T any](ctx context.Context, c *Client, call func(context.Context) (T,
 
 // connect waits for a line that is not known to be broken.
 func (c *Client) connect(ctx context.Context) (*line, *failure.Failure) {
-	l, mended := c.machine.way()
+	l, mended := c.machine.currentLine()
 	if mended == nil {
 		return l, nil
 	}
@@ -171,7 +171,7 @@ func (c *Client) connect(ctx context.Context) (*line, *failure.Failure) {
 	for mended != nil {
 		select {
 		case <-mended:
-			l, mended = c.machine.way()
+			l, mended = c.machine.currentLine()
 		case <-ctx.Done():
 			return nil, lost(ctx, failure.OutcomeNotProposed, "no member could be reached")
 		case <-limit.C:
@@ -187,6 +187,6 @@ func (c *Client) hears(ctx context.Context, l *line) *failure.Failure {
 	case <-l.broken:
 	case <-ctx.Done():
 	}
-	c.machine.stand()
+	c.machine.waitWhilePaused()
 	return lost(ctx, failure.OutcomeUnknown, "the connection broke")
 }

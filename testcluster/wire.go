@@ -13,7 +13,7 @@ import (
 // wire brings the faults of a machine to its gRPC connections.
 type wire struct {
 	machine *machine
-	front   *front
+	servers *serverSet
 }
 
 // dial connects over the machine's line. It hangs while the machine is cut off or
@@ -28,7 +28,7 @@ func (w *wire) dial(ctx context.Context, address string) (net.Conn, error) {
 			return nil, context.Cause(ctx)
 		}
 	}
-	conn, err := w.front.dial(ctx, address)
+	conn, err := w.servers.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (w *wire) dial(ctx context.Context, address string) (net.Conn, error) {
 // left in the context says that the call was sent. The client's timers go on during a
 // pause, so its attempts wait here. Otherwise they would use up its retries.
 func (w *wire) intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	w.machine.stand()
+	w.machine.waitWhilePaused()
 	err := invoke(ctx, method, req, reply, conn, opts...)
 	if ctx.Err() == nil && w.machine.dropsAnswers() {
 		return status.Error(codes.Unavailable, "the connection broke before the answer")
@@ -84,7 +84,7 @@ type wiredConn struct {
 
 func (c *wiredConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	c.stand()
+	c.waitWhilePaused()
 	if !c.line.isDead() {
 		return n, err
 	}
@@ -96,15 +96,15 @@ func (c *wiredConn) Read(p []byte) (int, error) {
 }
 
 func (c *wiredConn) Write(p []byte) (int, error) {
-	c.stand()
+	c.waitWhilePaused()
 	if c.line.isDead() && !c.line.isBroken() {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
 }
 
-// stand waits while the machine is paused, unless the connection is closed.
-func (c *wiredConn) stand() {
+// waitWhilePaused waits while the machine is paused, unless the connection is closed.
+func (c *wiredConn) waitWhilePaused() {
 	for {
 		resumed := c.machine.paused()
 		if resumed == nil {

@@ -65,7 +65,7 @@ type Command struct {
 	TTL     Span   // Acquire, Renew, Enqueue
 	Timeout Span   // Acquire with wait, Enqueue: how long the wait may last
 	Claim   uint64 // Abandon, Detach: the claim that it ends; a newer one stands
-	Asker   uint64 // Acquire, Withdraw: which client sends the request, or 0; see package withdrawal
+	Asker   uint64 // Acquire, Withdraw: the sender ID, which tells clients apart, or 0; see package withdrawal
 	Arrival Time   // when it reached the leader, never later than the entry's stamp
 
 	Metadata Metadata // Acquire

@@ -47,7 +47,7 @@ type Hooks interface {
 	// Running is member i as it runs, nil while it is down; to look at it, and to have
 	// it change the members, is no fault of the watch's sight.
 	Running(i int) *raftlock.Node
-	// Enter makes a place on the roll for one more member that is not yet asked for,
+	// Enter makes a place in the list for one more member that is not yet asked for,
 	// and returns its number, name and address. Restart starts it.
 	Enter() (i int, name, addr string)
 	// Configure gives member i another InitialCluster for its next start: itself and others.

@@ -16,8 +16,8 @@ type links struct {
 
 	mu struct {
 		sync.Mutex
-		conns map[net.Conn]pair
-		doors map[string]*door // of the members that live
+		conns     map[net.Conn]pair
+		listeners map[string]*listener // of the members that live
 	}
 }
 
@@ -26,7 +26,7 @@ type pair struct{ from, to string }
 
 func newLinks(names []string) (*links, error) {
 	l := &links{ports: map[pair]net.Listener{}}
-	l.mu.conns, l.mu.doors = map[net.Conn]pair{}, map[string]*door{}
+	l.mu.conns, l.mu.listeners = map[net.Conn]pair{}, map[string]*listener{}
 	for _, from := range names {
 		for _, to := range names {
 			if from == to {
@@ -56,13 +56,13 @@ func (l *links) accept(port net.Listener, between pair) {
 	}
 }
 
-// admit notes a connection and returns the door that it goes to; nil when
+// admit notes a connection and returns the listener that it goes to; nil when
 // either end is dead.
-func (l *links) admit(conn net.Conn, between pair) *door {
+func (l *links) admit(conn net.Conn, between pair) *listener {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := l.mu.doors[between.to]
-	if d == nil || l.mu.doors[between.from] == nil {
+	d := l.mu.listeners[between.to]
+	if d == nil || l.mu.listeners[between.from] == nil {
 		return nil
 	}
 	l.mu.conns[conn] = between
@@ -74,7 +74,7 @@ func (l *links) admit(conn net.Conn, between pair) *door {
 // which it reaches them.
 func (l *links) open(name string) (net.Listener, map[string]string) {
 	addrs := map[string]string{}
-	d := &door{conns: make(chan net.Conn), closed: make(chan struct{})}
+	d := &listener{conns: make(chan net.Conn), closed: make(chan struct{})}
 	for between, port := range l.ports {
 		switch name {
 		case between.from:
@@ -87,7 +87,7 @@ func (l *links) open(name string) (net.Listener, map[string]string) {
 	addrs[name] = d.addr.String()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.doors[name] = d
+	l.mu.listeners[name] = d
 	return d, addrs
 }
 
@@ -101,7 +101,7 @@ func (l *links) cut(name string) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.mu.doors, name)
+	delete(l.mu.listeners, name)
 	for conn, between := range l.mu.conns {
 		if between.from == name || between.to == name {
 			_ = conn.Close() // broken is all that it should be
@@ -118,16 +118,16 @@ func (l *links) close() {
 	l.work.Wait()
 }
 
-// door is the listener of one member: what came in by any of its ports.
-type door struct {
+// listener is that of one member. It has what came in by any of its ports.
+type listener struct {
 	addr   net.Addr
 	conns  chan net.Conn
 	once   sync.Once
 	closed chan struct{} // closed by Close
 }
 
-// bring hands a connection to the member; false when it has closed its door.
-func (d *door) bring(conn net.Conn) bool {
+// bring hands a connection to the member; false when it has closed its listener.
+func (d *listener) bring(conn net.Conn) bool {
 	select {
 	case d.conns <- conn:
 		return true
@@ -137,7 +137,7 @@ func (d *door) bring(conn net.Conn) bool {
 }
 
 // Accept implements net.Listener.
-func (d *door) Accept() (net.Conn, error) {
+func (d *listener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-d.conns:
 		return conn, nil
@@ -147,10 +147,10 @@ func (d *door) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (d *door) Close() error {
+func (d *listener) Close() error {
 	d.once.Do(func() { close(d.closed) })
 	return nil
 }
 
 // Addr implements net.Listener: one of the ports.
-func (d *door) Addr() net.Addr { return d.addr }
+func (d *listener) Addr() net.Addr { return d.addr }

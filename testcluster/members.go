@@ -12,40 +12,40 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 )
 
-// roll is the members that the cluster has ever had, by number. It only grows,
+// memberList has the members that the cluster has ever had, by number. It only grows,
 // and what list returned stays as it is.
-type roll struct {
-	join bool // the members run inside instances; set before the first one enters
+type memberList struct {
+	join bool // the members run inside instances; set before the first one is added
 
-	mu      sync.Mutex
-	members []*member
+	mu  sync.Mutex
+	all []*member
 }
 
-func (r *roll) list() []*member {
+func (r *memberList) list() []*member {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.members
+	return r.all
 }
 
 // address is the peer address for a name. That of an instance is a gRPC endpoint, too.
-func (r *roll) address(name string) string {
+func (r *memberList) address(name string) string {
 	if r.join {
 		return name + ".invalid:7101"
 	}
 	return "mem://" + name
 }
 
-// enter makes the next member, on an empty disk, and returns its number. The seed
+// add makes the next member, on an empty disk, and returns its number. The seed
 // is that of its faults.
-func (r *roll) enter(seed uint64) int {
+func (r *memberList) add(seed uint64) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	i := len(r.members)
+	i := len(r.all)
 	name := fmt.Sprintf("n%d", i+1)
 	m := &member{name: name, addr: r.address(name), warp: clock.NewWarp(), busy: make(chan struct{}, 1)}
 	m.faults.mu.dice = dice(seed, "disk", name)
 	m.mu.disk = raftlock.NewMemoryStorage()
-	r.members = append(slices.Clip(r.members), m) // in a new array: others range over the old one
+	r.all = append(slices.Clip(r.all), m) // in a new array: others range over the old one
 	return i
 }
 
@@ -57,8 +57,8 @@ func (c *Cluster) Add() int {
 	if !c.isAlive("Add") {
 		return -1
 	}
-	i := c.roll.enter(c.seed)
-	m := c.roll.list()[i]
+	i := c.members.add(c.seed)
+	m := c.members.list()[i]
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for {
@@ -78,7 +78,7 @@ func (c *Cluster) Add() int {
 // far as their machines have heard.
 func (c *Cluster) present() map[string]string {
 	addrs := map[string]string{}
-	for i, m := range c.roll.list() {
+	for i, m := range c.members.list() {
 		if !c.wasRemoved(i) {
 			addrs[m.name] = m.addr
 		}

@@ -27,8 +27,8 @@ var claims = []claim{
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
 	{page: "docs/guides/testing.md", source: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", prefix: "s.Invariant(", source: "tests/stores/explore_commit_test.go", test: "TestExploreEndsAtTheFirstViolation"},
-	{page: "testcluster/doc.go", prefix: "conn, err := grpc", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},
-	{page: "testcluster/doc.go", source: "testcluster/explore_guide_test.go", test: "TestProgramsOfTheTestingGuide"},
+	{page: "docs/reference/explore.md", prefix: "conn, err := grpc", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},
+	{page: "docs/reference/explore.md", source: "testcluster/explore_guide_test.go", test: "TestProgramsOfTheTestingGuide"},
 	{page: "docs/guides/testing.md", source: "tests/stores/explore_pgxpool_test.go", test: "TestExplorePgxpool"},
 	{page: "docs/guides/testing.md", language: "text", section: "CheckLocks", file: "tests/stores/explore_checklocks_test.go", test: "TestCheckLocksReportsAsInTheGuide"},
 	{page: "docs/guides/testing.md", language: "text", file: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
@@ -99,7 +99,7 @@ func (c claim) covers(t *testing.T, language, code string) bool {
 }
 
 // recipesFrom has the heading of each package's documentation at which its recipes begin. The code before is a sketch.
-var recipesFrom = map[string]string{"mutex/doc.go": "Choosing a set", "testcluster/doc.go": "Mutexes in virtual time"}
+var recipesFrom = map[string]string{"mutex/doc.go": "Choosing a set"}
 
 // codeBlocks returns the matches of fenced in a page, or their like for the recipes of a package.
 func codeBlocks(t *testing.T, page string) (blocks [][]string) {
@@ -120,7 +120,7 @@ func codeBlocks(t *testing.T, page string) (blocks [][]string) {
 func TestEveryCodeBlockIsRun(t *testing.T) {
 	t.Chdir(moduleRoot)
 	used := map[claim]bool{}
-	for _, page := range append(documents(t), "mutex/doc.go", "testcluster/doc.go") {
+	for _, page := range append(documents(t), "mutex/doc.go") {
 		for _, block := range codeBlocks(t, page) {
 			i := slices.IndexFunc(claims, func(c claim) bool { return c.page == page && c.covers(t, block[1], block[2]) })
 			if i < 0 {

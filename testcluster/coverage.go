@@ -94,8 +94,8 @@ func (s *Scenario) noteJob(req *client.AcquireRequest) {
 	s.covered.jobs[name] = s.covered.jobs[name] || runs && s.phase < recovering
 }
 
-// runningScenarios has each Scenario during its Run, by the name of its bubble. A Step whose
-// context has no process has no other way to find it.
+// runningScenarios has each Scenario from its Run to the end of its bubble, by the name of that. A Step
+// whose context has no process has no other way to find it.
 var runningScenarios sync.Map
 
 // loadKey marks the context of Scenario.Go.
@@ -107,7 +107,7 @@ func scenarioOfStray(ctx context.Context) *Scenario {
 		return nil
 	}
 	found, ok := runningScenarios.Load(ownBubble())
-	if !ok {
+	if !ok || !found.(*Scenario).pulse.running.Load() {
 		return nil
 	}
 	s := found.(*Scenario)

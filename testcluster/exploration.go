@@ -122,6 +122,7 @@ func (e *exploration) run(t *testing.T, tr *trial) {
 	defer caller.Wait()
 	caller.Go(func() {
 		tr.passed = runBubble(t, &tr.pulse, e.cfg.stallCheck, func(t *testing.T) {
+			t.Cleanup(func() { runningScenarios.Delete(ownBubble()) })
 			t.Cleanup(func() { time.Sleep(stopTimeout) }) // goroutines that only sleep are no leak
 			time.Sleep(time.Until(tr.baseline.start))
 			tr.timeline.begin(t.Failed)

@@ -24,35 +24,30 @@ const (
 type httpNetwork struct {
 	hosts  sync.Map // of *httpHost, by host and port
 	count  atomic.Uint32
-	known  sync.Map // its keys in httpAddrs
+	addrs  sync.Map // of httpAddr, by *net.TCPAddr
 	refuse func(who string, err error)
 }
 
-// httpAddrs has the httpAddr of each *net.TCPAddr of the running scenarios. Servers show nothing else
-// of a connection to their handlers.
-var httpAddrs sync.Map
-
-// httpAddrOf returns the zero value unless addr is one of a scenario.
-func httpAddrOf(addr any) (found httpAddr) {
-	if tcp, ok := addr.(*net.TCPAddr); ok {
-		known, _ := httpAddrs.Load(tcp)
-		found, _ = known.(httpAddr)
+// httpAddrOf returns the zero value unless addr is one of a scenario. Servers show nothing else of a
+// connection to their handlers.
+func httpAddrOf(addr any) httpAddr {
+	tcp, ok := addr.(*net.TCPAddr)
+	if !ok {
+		return httpAddr{}
 	}
-	return found
+	for _, s := range runningScenarios.Range {
+		if found, ok := s.(*Scenario).network.addrs.Load(tcp); ok {
+			return found.(httpAddr)
+		}
+	}
+	return httpAddr{}
 }
 
 // register gives addr a pointer of its own.
 func (n *httpNetwork) register(addr httpAddr) httpAddr {
 	addr.TCPAddr = new(*addr.TCPAddr)
-	httpAddrs.Store(addr.TCPAddr, addr)
-	n.known.Store(addr.TCPAddr, true)
+	n.addrs.Store(addr.TCPAddr, addr)
 	return addr
-}
-
-func (n *httpNetwork) forget() {
-	for tcp := range n.known.Range {
-		httpAddrs.Delete(tcp)
-	}
 }
 
 // httpAddr is the address of a host. Package http puts it into the context of each request.

@@ -3,13 +3,11 @@ package testcluster
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"regexp"
 	"runtime/pprof"
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
@@ -18,11 +16,9 @@ import (
 
 const processLabel = "testcluster.process"
 
-// lastLabel is global, like the goroutines that earlier runs have left behind.
-var lastLabel atomic.Int64
-
-func newLabel(ctx context.Context) (labelled context.Context, label string) {
-	label = fmt.Sprint(lastLabel.Add(1))
+// newLabel includes the bubble, because a profile also has the goroutines that earlier runs have left behind.
+func newLabel(ctx context.Context, process string) (labelled context.Context, label string) {
+	label = process + " in " + ownBubble()
 	return pprof.WithLabels(ctx, pprof.Labels(processLabel, label)), label
 }
 
@@ -51,7 +47,7 @@ func (p *Process) noteLifetime(begun time.Time) {
 }
 
 var (
-	profileRecord = regexp.MustCompile(`(?m)^(\d+) @.*\n# labels: .*"` + regexp.QuoteMeta(processLabel) + `":"(\d+)".*\n((?:#.*\n)*)`)
+	profileRecord = regexp.MustCompile(`(?m)^(\d+) @.*\n# labels: .*"` + regexp.QuoteMeta(processLabel) + `":"([^"]+)".*\n((?:#.*\n)*)`)
 	sourceLine    = regexp.MustCompile(`(?m)\t([^\t\n]+\.go):(\d+)`)
 )
 

@@ -91,7 +91,6 @@ func newScenario(t *testing.T, e *exploration, tr *trial) *Scenario {
 	s.network.refuse = s.refuse
 	s.outside = s.network.add(testName, nil, newMachine())
 	s.dialer = s.sessions.NewDialer(s.testAsOwner())
-	t.Cleanup(s.network.forget)
 	t.Cleanup(s.sessions.Wait)
 	t.Cleanup(s.dialer.Disconnect)
 	t.Cleanup(s.outside.close)
@@ -175,8 +174,7 @@ func (s *Scenario) Run(n int, serve func(ctx context.Context, p *Process) error)
 
 // watch looks for deadlocks, hangs and steps without a process, until stop is called.
 func (s *Scenario) watch() (stop func()) {
-	bubble := ownBubble()
-	runningScenarios.Store(bubble, s)
+	runningScenarios.Store(ownBubble(), s)
 	s.ofTest.Store(ownGoroutine(), true)
 	s.pulse.beat()
 	s.pulse.running.Store(true)
@@ -185,7 +183,6 @@ func (s *Scenario) watch() (stop func()) {
 	return func() {
 		cancel()
 		s.pulse.running.Store(false)
-		runningScenarios.Delete(bubble)
 	}
 }
 

@@ -117,7 +117,7 @@ func (s *Scenario) startProcess(index int, note string) {
 	p.past = &past{firstSteps: map[*turn]time.Duration{}, grants: map[int64]*lockGrant{}}
 	p.locks = &processClient{s.cluster.ClientOn(index % len(s.cluster.members.list())), p}
 	p.host = s.network.add(name, p, p.locks.machine)
-	ctx, label := newLabel(context.WithValue(context.Background(), processKey{}, p))
+	ctx, label := newLabel(context.WithValue(context.Background(), processKey{}, p), name)
 	p.service, p.label = newService(ctx, s.t, "process "+name), label
 	p.service.disturbedSince = s.disturbedSince
 	s.processes = append(s.processes, p)

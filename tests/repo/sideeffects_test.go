@@ -65,7 +65,7 @@ var knownVariables = map[string]string{
 	"internal/call/clientenv.fieldCache":             "facts about types, which never change",
 	"internal/model/frame.spareForwards":             "has only zeroed memory; frames are made and dropped in different packages",
 	"schedule.groups":                                "lets the jobs of one client share a watch; an entry ends with its last call of Run",
-	"testcluster.runningScenarios":                   "lets a Step whose context has no process find its test; an entry ends with its Run",
+	"testcluster.runningScenarios":                   "lets a Step whose context has no process find its test; an entry ends with its seed",
 	"pace.process":                                   "queues work for the run queue, of which a process has one",
 	"internal/base/runqueue.process":                 "measures the run queue, of which a process has one",
 	"client.processID":                               "caches the names of the host and of the process",

@@ -55,8 +55,8 @@ ordinary: ## measure a lock at ordinary rates, beside its bare messages and Redi
 	$(GO) -C bench run -exec $(CURDIR)/scripts/own-network.sh ./ordinary $(ARGS)
 
 .PHONY: features
-features: ## count what reads, Once, HTTP, the status page and idle jobs cost (Linux, 3 minutes; ARGS=flags)
-	$(MAKE) ordinary ARGS='-systems raftlock -loads idle,300,300+read,300+done,300+http,10+page,idle+jobs $(ARGS)'
+features: ## count what reads, Once, HTTP, the status page, idle leaders and jobs cost (Linux, 3 minutes; ARGS=flags)
+	$(MAKE) ordinary ARGS='-systems raftlock -loads idle,300,300+read,300+done,300+http,10+page,idle+leaders,idle+jobs $(ARGS)'
 
 .PHONY: diskless
 diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/schedule"
@@ -24,9 +26,14 @@ type feature func(ctx context.Context, m *embed.Member, r role) (pairFunc, error
 var features = map[string]feature{
 	"":     func(_ context.Context, m *embed.Member, _ role) (pairFunc, error) { return pairAt(m), nil },
 	"read": reads, "done": finishedWork, "http": httpPairs, "page": openPage, "jobs": idleJobs,
+	"leaders": idleLeaders, "records": manyRecords,
 }
 
-const jobs = 5000
+const (
+	jobs    = 5000
+	leaders = 1000
+	records = 100_000
+)
 
 func nothing(context.Context, int64) error { return nil }
 
@@ -108,6 +115,43 @@ func idleJobs(ctx context.Context, m *embed.Member, _ role) (pairFunc, error) {
 		time.Sleep(time.Second)
 		return before.Locks.Held >= jobs && before.Raft.CommitIndex == m.Metrics(ctx).Raft.CommitIndex
 	})
+}
+
+// idleLeaders has each instance campaign for all names.
+func idleLeaders(ctx context.Context, m *embed.Member, _ role) (pairFunc, error) {
+	for i := range leaders {
+		go keep(ctx, func() error {
+			return client.Lead(ctx, m.Client(), fmt.Sprint("leader-", i), func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil })
+		})
+	}
+	err := await(ctx, func() bool { return m.Metrics(ctx).Locks.Held >= leaders })
+	time.Sleep(settle)
+	return pairAt(m), err
+}
+
+// manyRecords lets the first instance finish calls of Once, whose records stay.
+func manyRecords(ctx context.Context, m *embed.Member, r role) (_ pairFunc, err error) {
+	if r.Number == 0 {
+		err = finish(ctx, m, records)
+	}
+	return pairAt(m), err
+}
+
+// settle is the time after the start of a feature that does not count yet.
+const settle = 4 * time.Second
+
+// finish makes n calls of Once with different names.
+func finish(ctx context.Context, m *embed.Member, n int) error {
+	var calls errgroup.Group
+	calls.SetLimit(500)
+	for i := range n {
+		calls.Go(func() error {
+			_, err := client.Once(ctx, m.Client(), fmt.Sprint("invoice/", i), 48*time.Hour, nothing)
+			return err
+		})
+	}
+	defer time.Sleep(settle)
+	return calls.Wait()
 }
 
 // keep ends the instance if work ends before ctx, because the figures would then be too good.

@@ -9,8 +9,9 @@
 //	go run ./ordinary -systems raftlock -loads idle,300+read,300+done,300+http,10+page,idle+jobs
 //
 // A load can name a feature of raftlock. With +read, +done and +http, each call is GetLockInfo, Once for
-// work that is done, or a pair over HTTPS. With +page the status page is open, and with +jobs 5 000 jobs are
-// idle. Put that one last, because the processes keep its memory for minutes.
+// work that is done, or a pair over HTTPS. With +page the status page is open. With +leaders 1 000 leaders
+// are idle, with +jobs 5 000 jobs, and with +records the table has 100 000 records of Once. Put the last two
+// at the end, because their records stay.
 //
 // It counts all packets on loopback, so make ordinary gives it a network namespace.
 package main
@@ -61,7 +62,7 @@ func run(ctx context.Context) (err error) {
 	var p plan
 	cache, _ := os.UserCacheDir() // without one, the directory for temporary files is used
 	kinds := flag.String("systems", "floor,raftlock,redis", "the systems; ratios refer to the first")
-	loads := flag.String("loads", "idle,30,300,300+disk", "calls a second; +read, +done, +http, +page or +jobs chooses a feature; +disk adds a writer to the same disk")
+	loads := flag.String("loads", "idle,30,300,300+disk", "calls a second; +read, +done, +http, +page, +leaders, +jobs or +records chooses a feature; +disk adds a writer to the same disk")
 	against := flag.String("against", "", "also measure raftlock as of this `commit`, or a build of this program at this absolute path")
 	flag.IntVar(&p.rounds, "rounds", 3, "how often each system has its turn")
 	flag.DurationVar(&p.duration, "duration", 5*time.Second, "of each load in a turn")

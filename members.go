@@ -242,6 +242,8 @@ func (n *Node) removeOrReplace(ctx context.Context, op string, kind membership.C
 	}
 	err = n.ask(ctx, op, &membership.Request{Change: membership.Change{Kind: kind, Name: name, Since: m.Since}})
 	end := context.Cause(n.life.Ctx)
+	// The cause of this member's end says whether its name is still reserved, as after Replace, or not, as after Remove.
+	// If that does not match the request, or is unknown, a concurrent change may have removed the member instead.
 	mayBeOvertaken := errors.Is(end, membership.ErrPlaceKept) != (kind == membership.Replace) || errors.Is(end, membership.ErrPlaceUnknown)
 	if name == n.cfg.Name && errors.Is(err, ErrClosed) && errors.Is(end, ErrRemoved) && !mayBeOvertaken {
 		return nil // this member has removed itself, and has therefore stopped

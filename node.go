@@ -42,40 +42,41 @@ import (
 
 // A Node is one member of a lock cluster. It is safe for concurrent use.
 //
-// A node has only its Config. With an arbiter or Join, package embed runs it inside an instance
-// (internal/join/instance), which lends it a disk and a peer port. Through Config.Hooks, the instance also gives
-// it the other members' addresses and the instance's health, and forbids it to form a cluster or add members.
-// In return, the instance gets the loop and the backends for lock calls. A node never sees the arbiter's record:
-// only the instance's keeper (internal/join/arbitration) changes that, and tells the loop how long it may lead.
+// Most programs do not open a Node themselves. Package embed does that, and sets up its storage and its transport.
 //
-// It runs the following goroutines, all of which Close stops:
+// A node neither discovers its peers nor chooses the voters. If the cluster does that automatically, a layer above
+// the node (internal/join/instance) decides when this process is a member, and controls the node through
+// Config.Hooks. That layer also uses the arbiter, which is the row in a database through which the processes find
+// each other. The node never reads that row. It is only told for how long it may be the leader.
 //
-//	goroutine    how many                          package
-//	loop         1; it owns raft and the table     internal/consensus/loop
-//	appender     1; it writes the log              internal/consensus/loop
-//	snapshot     1 while one is written            internal/consensus/loop
-//	outbox       2 per peer, and 2 per stream      internal/cluster/peers
-//	receiver     1 per stream that a peer opens    the Transport
-//	transfer     1 per snapshot that is sent       internal/cluster/peers
-//	answers      up to 2 per incoming snapshot     internal/cluster/peers
-//	dialer       1 per member not yet joined       internal/cluster/peers
-//	admission    1 per request to join             internal/cluster/peers
-//	matcher      1 while patterns are watched      internal/serve/watchlog
-//	withdrawal   1 per abandoned call              internal/serve/nodebackend
-//	survey       1 per member, for a status        internal/serve/nodebackend
-//	reporter     1 while a nested call waits long  internal/call/diagnostics
-//	monitor      1 while it has reports, and 1     internal/serve/monitor
-//	             per message in flight
+// A node runs these goroutines, and Close stops all of them:
+//
+//	task                           how many                        package
+//	run raft and the lock table    1                               internal/consensus/loop
+//	write the log                  1                               internal/consensus/loop
+//	write a snapshot               at most 1                       internal/consensus/loop
+//	send to a peer                 2 per peer, and 2 per stream    internal/cluster/peers
+//	receive from a peer            1 per incoming stream           the Transport
+//	send a snapshot                1 per snapshot                  internal/cluster/peers
+//	acknowledge snapshot chunks    up to 2 per snapshot            internal/cluster/peers
+//	dial a new member              1 per member, until it joins    internal/cluster/peers
+//	admit a new member             1 per request to join           internal/cluster/peers
+//	match changes to watchers      1 while patterns are watched    internal/serve/watchlog
+//	withdraw a cancelled call      1 per call                      internal/serve/nodebackend
+//	ask a member for its status    1 per member                    internal/serve/nodebackend
+//	report waits and lost locks    at most 1                       internal/call/diagnostics
+//	look for deadlocks             at most 1                       internal/serve/monitor
+//	exchange diagnostics           1 per message in flight         internal/serve/monitor
 type Node struct {
 	cfg       Config
-	life      *lifetime.Lifetime
-	bootstrap *startup.Bootstrap
-	loop      *loop.Loop
-	peers     *peers.Peers
-	local     *nodebackend.Member
-	watchers  *watchlog.Log
-	recorder  *observe.Recorder
-	monitor   *monitor.Monitor
+	life      *lifetime.Lifetime  // starts the goroutines, and cancels them when the member stops
+	bootstrap *startup.Bootstrap  // agrees with the peers on the IDs of the cluster and its members
+	loop      *loop.Loop          // runs raft and the lock table
+	peers     *peers.Peers        // the streams to the other members
+	local     *nodebackend.Member // passes the calls of clients to the loop
+	watchers  *watchlog.Log       // wakes the calls that wait for a lock to change
+	recorder  *observe.Recorder   // collects metrics
+	monitor   *monitor.Monitor    // detects deadlocks, and keeps the history for the status page
 
 	storedTerm uint64 // the raft term that was on disk at Open
 
@@ -87,12 +88,11 @@ type Node struct {
 	closing  bool
 }
 
-// closeLimit bounds Close as a whole. Within it, withdrawLimit bounds the wait for cancelled calls, and handOverLimit
-// the transfer of the leadership.
+// The timeouts of Close.
 const (
-	closeLimit    = 5 * time.Second
-	withdrawLimit = time.Second
-	handOverLimit = 2 * time.Second
+	closeLimit    = 5 * time.Second // in total
+	withdrawLimit = time.Second     // for taking cancelled calls out of their queues
+	handOverLimit = 2 * time.Second // for transferring the leadership
 )
 
 // Open starts or restarts a member. It takes ownership of cfg.Storage and cfg.Transport, even if it
@@ -108,38 +108,38 @@ const (
 // [ErrWrongCluster], [ErrRemoved] or [ErrDiskLost].
 func Open(cfg Config) (*Node, error) {
 	cfg.setDefaults()
-	n, found, err := open(cfg)
+	n, stored, err := open(cfg)
 	if err != nil {
 		closeQuietly(&cfg)
 		return nil, explain(err)
 	}
-	go n.run(found)
+	go n.run(stored)
 	return n, nil
 }
 
-// open reads the storage, and connects the parts of a member.
+// open connects the parts of a member. It also returns what it has read from the storage.
 func open(cfg Config) (*Node, *startup.Recovered, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, nil, err
 	}
 	hooks := &cfg.Hooks
-	boot := &startup.Config{
+	startupConfig := &startup.Config{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, InitialCluster: cfg.InitialCluster, ClientAddress: cfg.ClientAddress,
 		Storage: cfg.Storage, Clock: hooks.Clock.Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine, JoinOnly: hooks.JoinOnly,
 	}
-	start, found, err := startup.Open(boot)
+	bootstrap, stored, err := startup.Open(startupConfig)
 	if err != nil {
 		return nil, nil, err
 	}
-	n := &Node{cfg: cfg, bootstrap: start, storedTerm: found.Hard.GetTerm(), done: make(chan struct{})}
-	n.life = lifetime.New(boot.Clock, logname.With(cfg.Logger, cfg.Name).With("member", cfg.Name))
+	n := &Node{cfg: cfg, bootstrap: bootstrap, storedTerm: stored.Hard.GetTerm(), done: make(chan struct{})}
+	n.life = lifetime.New(startupConfig.Clock, logname.With(cfg.Logger, cfg.Name).With("member", cfg.Name))
 	n.recorder = observe.New(n.life.Clock, n.life.Logger)
 	n.loop = loop.New(loop.Config{
 		Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Recorder: n.recorder,
 		Rest: hooks.Rest,
 	})
 	network := peers.Config{
-		Life: n.life, Loop: n.loop, Bootstrap: start, Boot: boot, Stored: found.Committed(),
+		Life: n.life, Loop: n.loop, Bootstrap: bootstrap, Boot: startupConfig, Stored: stored.Committed(),
 		Recorder: n.recorder, Report: func() ([]byte, error) { return n.local.Report() },
 		Diagnose:        func(request []byte) ([]byte, error) { return n.monitor.Receive(request) },
 		ElectionTimeout: time.Duration(cfg.ElectionTicks) * cfg.TickInterval, Readmit: cfg.Readmit, AddressOf: hooks.AddressOf,
@@ -159,14 +159,14 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Conditions: hooks.Conditions,
 	})
 	if hooks.Opened != nil {
-		hooks.Opened(nodehooks.Parts{Loop: n.loop, Identity: start.Identity, NewBackend: n.local.NewBackend})
+		hooks.Opened(nodehooks.Parts{Loop: n.loop, Identity: bootstrap.Identity, NewBackend: n.local.NewBackend})
 	}
-	// InitialCluster differs from the members in the log. That is a mistake, unless a peer confirms that the membership
-	// has changed while this member was down.
-	if misfit := found.CheckNames(boot); misfit != nil {
-		excuses := func(answer *startup.Hello) bool { return start.Excuses(found, answer) }
-		if behind, refused := n.peers.AnyAnswer(excuses); !behind {
-			err := cmp.Or(refused, misfit)
+	// If InitialCluster differs from the members in the log, the configuration is wrong. The exception is a log that is
+	// outdated, because the membership has changed while this member was down. Only a peer can confirm that.
+	if mismatch := stored.CheckNames(startupConfig); mismatch != nil {
+		showsChange := func(answer *startup.Hello) bool { return bootstrap.Excuses(stored, answer) }
+		if outdated, refusal := n.peers.AnyAnswer(showsChange); !outdated {
+			err := cmp.Or(refusal, mismatch)
 			n.life.End(err)
 			return nil, nil, err
 		}
@@ -177,7 +177,7 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 			return nil, nil, fmt.Errorf("serve peers: %w", err)
 		}
 	}
-	return n, found, nil
+	return n, stored, nil
 }
 
 // explain makes the error that has stopped a member readable for an operator, and adds advice.
@@ -227,7 +227,8 @@ func (n *Node) Leader() (name, clientAddress string) { return n.peers.Leader() }
 // because until then the bootstrap may restart with a different ID.
 func (n *Node) ClusterID() string {
 	id := n.bootstrap.Identity()
-	// Clients keep the first id that they hear. An election shows that a majority was started.
+	// A client rejects any other ID than the first that it gets, so the ID must be final. It is final once a quorum has
+	// finished the bootstrap. A term above 1 proves that, and so does having joined a running cluster.
 	elected := id.Joined || max(n.storedTerm, n.loop.Term()) > 1
 	if !id.Started || !elected {
 		return ""
@@ -278,9 +279,9 @@ func (n *Node) Close() error {
 }
 
 // run serves until the member is closed or fails, and then releases its resources.
-func (n *Node) run(found *startup.Recovered) {
+func (n *Node) run(stored *startup.Recovered) {
 	defer close(n.done)
-	err := n.life.Guard(func() error { return n.runReplica(found) })
+	err := n.life.Guard(func() error { return n.runReplica(stored) })
 	if err == nil {
 		err = context.Cause(n.life.Ctx)
 	}
@@ -305,30 +306,30 @@ func (n *Node) run(found *startup.Recovered) {
 
 // runReplica waits until a new cluster is bootstrapped, or a new member is admitted. Then it runs the loop until the
 // member stops.
-func (n *Node) runReplica(found *startup.Recovered) error {
+func (n *Node) runReplica(stored *startup.Recovered) error {
 	if why := n.bootstrap.Obstacle(); why != "" {
-		n.loop.Explain(why)
+		n.loop.Explain(why) // the health status then says why the member cannot start
 	}
 	if !n.bootstrap.Identity().Started {
 		if err := n.bootstrap.Run(n.life.Ctx, n.cfg.TickInterval, n.peers.Ask, n.peers.Stuck); err != nil {
 			return err
 		}
 	}
-	log, err := found.Log(n.bootstrap.Identity())
+	log, err := stored.Log(n.bootstrap.Identity())
 	if err != nil {
 		return err
 	}
-	cfg := n.replicaConfig(log, found)
-	*found = startup.Recovered{} // drop the loaded entries, so that compaction can free them
+	cfg := n.replicaConfig(log, stored)
+	*stored = startup.Recovered{} // drop the loaded entries, so that compaction can free them
 	return n.loop.Run(cfg, n.peers)
 }
 
-func (n *Node) replicaConfig(log *raft.MemoryStorage, found *startup.Recovered) replica.Config {
+func (n *Node) replicaConfig(log *raft.MemoryStorage, stored *startup.Recovered) replica.Config {
 	id := n.bootstrap.Identity()
 	return replica.Config{
 		Self: id.NodeID(), Smallest: membership.Names(id.Members)[0] == id.Name, Cluster: id.ClusterID,
-		Log: log, Table: NewStateMachine(), State: found.State, Roster: found.Members,
-		Known: found.Newest(id), Met: n.bootstrap.Formats(),
+		Log: log, Table: NewStateMachine(), State: stored.State, Roster: stored.Members,
+		Known: stored.Newest(id), Met: n.bootstrap.Formats(),
 		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
 		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: n.cfg.compaction(), FreeBytes: n.cfg.FreeBytes,
 		Newest: command.NewestFormat, Seed: startup.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
@@ -346,6 +347,7 @@ func (n *Node) closeResources(why error) error {
 	}
 	n.life.Wait()
 	if errors.Is(why, startup.ErrSplit) {
+		// This member has bootstrapped a second cluster beside the real one. Record that for its next start.
 		if err := n.bootstrap.MarkSplit(); err != nil {
 			errs = append(errs, err)
 		}

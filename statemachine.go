@@ -21,10 +21,18 @@ import (
 //  - Expiry. After its commands, each entry expires the grants and waiters whose time has passed. If no command
 //    comes, the leader proposes an empty entry at that time.
 //  - Recovery. A restarted member loads its last snapshot, and applies the rest of the log. After a leader
-//    change, grants stay, and callers have a short time to reconnect to their waiters (beginTerm).
+//    change, grants stay, and callers have a short time to reconnect to their waiters (beginTerm). After a
+//    lost quorum, the cluster may have to restart from an outdated log. It then grants nothing until the old
+//    TTLs have run out. The grants that it keeps from that log are "in doubt", and cannot be renewed (regrant).
 //
 // A caller is a client ID and a request ID. A client that gets no answer retries with the same IDs, so every command
-// must be safe to apply twice, and in any order with its retries.
+// must be safe to apply twice, and in any order with its retries. The request ID is optional: the calls of one client
+// that have none are all the same caller.
+//
+// A caller may be disconnected at the moment at which it gets a lock. Such a grant is "unclaimed". It expires after
+// reconnectWindow instead of its TTL, so that a dead caller does not block the lock. A retry claims it, and gets the
+// full TTL. Shortening a grant is safe only if no other call has been told its expiry time, so the flag lockOneCall
+// marks the grants that at most one call was told about.
 
 // These limits are part of the state machine, and are not configurable. Members that disagreed about one would build
 // different tables.
@@ -39,8 +47,8 @@ const (
 	maxHolders          = 10_000  // shares of one lock
 	maxExpiriesPerEntry = 1_000   // grants and waiters that one entry may expire
 
-	// The sizes that count against the limit on bytes, in addition to the lengths of names. They are close to the real
-	// use of memory.
+	// Limits.Bytes counts these sizes for a lock, a waiter and a key-value pair of metadata, plus the lengths of their
+	// strings. They are close to the real use of memory.
 	lockBytes   = 200
 	waiterBytes = 400
 	pairBytes   = 48
@@ -50,8 +58,9 @@ const (
 	maxTokenFloor = int64(1) << 52
 )
 
-// Each of these rules applies only to entries of its format or a later one, so that replaying an old log still builds
-// the same table. To add a rule, list it here or in package command, check it with hasRule, and specify it in
+// Each log entry has a format, which is a version number. Each constant below is a rule that was added later, and its
+// value is the format that introduced it. A rule does not apply to older entries, so that replaying an old log still
+// builds the same table. To add a rule, list it here or in package command, check it with hasRule, and specify it in
 // internal/model/locktable.
 const (
 	replaysRejections        command.Format = 2 // a retry of a rejected request gets the same rejection
@@ -68,7 +77,7 @@ type table struct {
 	now       command.Time // the timestamp of the last entry; it never decreases
 	lastToken int64        // the last fencing token
 	lastSeq   uint64       // the last value used for waiter.number or waiter.claim
-	freeCount uint64       // how many grants have ended without a successor
+	freeCount uint64       // how many grants have ended without a promotion; see Revision
 
 	locks    lockTree         // each lock, with its oldest grant
 	shares   shareSet         // the other grants of shared locks
@@ -81,21 +90,25 @@ type table struct {
 	held      int           // locks with a holder
 	contested int           // locks with a waiter
 
-	// These describe the entry that is being applied, and collect its fsm.Outcome. The next entry reuses the slices.
-	format      command.Format
-	wall        int64
-	bounds      command.Bounds
-	expired     int
+	// These describe the entry that is being applied.
+	format  command.Format
+	wall    int64          // the leader's wall clock in µs, for listings and metrics; expiry never uses it
+	bounds  command.Bounds // the leader's limits on locks, waiters and bytes
+	current openLock       // the lock that is being changed
+
+	// These collect the entry's fsm.Outcome. The next entry reuses the slices.
+	results []command.Result // one for each command
+	events  []fsm.Event      // one for each waiter that has left its queue, so that the leader can answer its call
+	changed []string         // the locks whose holders have changed
+	wanted  []int64          // the tokens of the grants whose lock has just got its first waiter
+
+	// These are the rest of the outcome, for metrics and diagnostics.
 	granted     int
 	ended       int
-	heldFor     int64 // µs
-	results     []command.Result
-	events      []fsm.Event
-	changed     []string
-	wanted      []int64
+	expired     int
+	heldFor     int64 // the total duration of the ended grants, in µs
 	endedGrants []fsm.End
 	waits       []fsm.Wait
-	current     openLock // the lock that is being changed
 }
 
 // NewStateMachine returns an empty lock table. It is exported for the tests of internal packages.
@@ -109,8 +122,9 @@ func newTable() *table {
 // hasRule reports whether a rule applies to the format of the current entry.
 func (t *table) hasRule(rule command.Format) bool { return t.format.Has(rule) }
 
-// senderOf returns the ID of the client object that has sent a command, or 0. It matters if two clients use the same
-// client ID and request ID: one of them must not withdraw a grant that the other one holds.
+// senderOf returns the ID of the client object that has sent a command, or 0 if the command has none. Two client
+// objects, perhaps in different processes, can send the same client ID and request ID, and then share one grant. If
+// one of them gives up, withdraw uses this ID to keep the grant for the other.
 func (t *table) senderOf(c *command.Command) uint64 {
 	if c.Request == "" || !t.hasRule(command.Askers) {
 		return 0
@@ -230,11 +244,11 @@ func (t *table) applyCommand(c *command.Command, prev command.Time, r *command.R
 		return
 	}
 	l := t.open(c.Lock)
-	// Judge expiry by the time at which the command reached the leader. A renewal that arrived in time then succeeds,
-	// even if it waited for a slow disk.
+	// For this command, a grant or a waiter has expired if its time is at or before due. That is when the command
+	// reached the leader, so a renewal that arrived in time succeeds, even if it then waited for a slow disk.
 	due := max(min(c.Arrival, t.now), prev)
 	t.expireBeforeCommand(l, c, due)
-	var own *lockRecord // the grant that the result is about
+	var own *lockRecord // the grant that the result shows; nil means the lock's oldest grant
 	switch c.Kind {
 	case command.Acquire:
 		own = t.acquire(l, c, r)
@@ -286,7 +300,7 @@ func (t *table) acquire(l *openLock, c *command.Command, r *command.Result) *loc
 		t.queueOrReject(l, c, id, r)
 	}
 	if g != nil {
-		r.Claim = g.onlyClaim()
+		r.Claim = g.onlyClaim() // if this answer cannot be delivered, a Detach names the grant by it
 	}
 	return g
 }
@@ -320,8 +334,8 @@ func (t *table) grantNow(l *openLock, c *command.Command, id command.Caller, r *
 	return t.addGrant(l, g)
 }
 
-// isAtByteLimit reports whether the table has reached its limit on bytes. It allows for changes to l that are not
-// written back yet.
+// isAtByteLimit reports whether the table has reached its limit on bytes. l is a working copy, so its changes
+// are not in the table's total yet, and are added here.
 func (t *table) isAtByteLimit(l *openLock) bool {
 	if !t.hasRule(command.BytesLimit) {
 		return false
@@ -353,8 +367,8 @@ func (t *table) reacquire(l *openLock, g *lockRecord, c *command.Command) {
 	if end != g.end {
 		l.modified = t.wall
 	}
-	if terms := g.options.alsoSentBy(t.senderOf(c)); end != g.end || flags != g.flags || terms != g.options {
-		g.end, g.flags, g.options = end, flags, terms
+	if options := g.options.alsoSentBy(t.senderOf(c)); end != g.end || flags != g.flags || options != g.options {
+		g.end, g.flags, g.options = end, flags, options
 		t.saveGrant(l, g)
 	}
 }
@@ -383,9 +397,11 @@ func (t *table) queueOrReject(l *openLock, c *command.Command, id command.Caller
 	}
 }
 
-// release ends the grant with the command's client and token. If that token is another client's share, release returns
-// that share, and the rejection shows it. Otherwise a client that retries its Release would conclude that the grant has
-// ended.
+// release ends the grant with the command's client and token.
+//
+// A rejection usually shows the lock's oldest grant, and a client that sees another token there concludes that the
+// token in its Release has ended. That would be wrong if the token belongs to another client's share. So release
+// returns such a share, for the rejection to show.
 func (t *table) release(l *openLock, c *command.Command, due command.Time, r *command.Result) *lockRecord {
 	if g := t.grantWith(l, c); g != nil {
 		r.Promoted = t.endGrant(l, g, fsm.Released, due) > 0
@@ -417,8 +433,8 @@ func (t *table) renew(l *openLock, c *command.Command, r *command.Result) *lockR
 	return g
 }
 
-// enqueue implements EnqueueWaiter of the published API. It adds a waiter for which no call stays open, so its client
-// polls to learn of the grant. A second Enqueue updates that waiter's priority and timeout.
+// enqueue implements the EnqueueWaiter call of package client. That call returns at once, and leaves a waiter, so its
+// client polls to learn of the grant. A second Enqueue updates that waiter's priority and timeout.
 func (t *table) enqueue(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	id := command.Caller{Client: c.Client}
 	plain := *c // Enqueue ignores the request ID and the metadata
@@ -430,7 +446,7 @@ func (t *table) enqueue(l *openLock, c *command.Command, due command.Time, r *co
 	}
 	if l.heldBy(id) {
 		r.Code = pb.ErrorCode_LOCK_HELD
-		flags := l.flags &^ lockOneCall // this caller will now read the expiry time, so the grant must not be shortened
+		flags := l.flags &^ lockOneCall // the answer tells a second call the expiry time, so it must not be shortened
 		if t.hasRule(command.TracksDelivery) {
 			flags &^= lockUnclaimed
 		}
@@ -467,7 +483,7 @@ func (t *table) enqueue(l *openLock, c *command.Command, due command.Time, r *co
 	t.answerQueued(&w, position, r)
 }
 
-// cancel implements CancelWait of the published API. It removes the client's waiter that has no request ID.
+// cancel implements the CancelWait call, which undoes an Enqueue. It removes the client's waiter that has no request ID.
 func (t *table) cancel(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	w, waits := t.waiterOf(l, command.Caller{Client: c.Client})
 	switch {
@@ -480,8 +496,8 @@ func (t *table) cancel(l *openLock, c *command.Command, due command.Time, r *com
 	}
 }
 
-// withdraw undoes an Acquire whose caller has given up. It removes the waiter, or releases the grant if that came
-// first.
+// withdraw undoes an Acquire whose caller has given up. It removes the waiter. If the caller has been granted the
+// lock in the meantime, it releases that grant.
 func (t *table) withdraw(l *openLock, c *command.Command, due command.Time, r *command.Result) {
 	id := c.Caller()
 	if w, waits := t.waiterOf(l, id); waits {
@@ -489,8 +505,8 @@ func (t *table) withdraw(l *openLock, c *command.Command, due command.Time, r *c
 	}
 	if g := t.grantTo(l, id); g != nil {
 		if sender := t.senderOf(c); sender != 0 && sender != g.options.onlySender() {
-			// Another client object has sent the same request, and may rely on the grant. So keep the grant, and record
-			// the request as finished only when that ends.
+			// Another client object has sent the same request, and may rely on the grant. So keep the grant. With
+			// lockRetried, endGrant later records the request as finished.
 			g.flags |= lockRetried
 			t.saveGrant(l, g)
 			return

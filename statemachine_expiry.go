@@ -221,8 +221,9 @@ func (t *table) NoEndBefore() (command.Time, bool) {
 	return t.timers.at(0).end, true
 }
 
-// NextForgetting implements fsm.Machine. maxExpiriesPerEntry does not limit how many released locks and finished
-// requests an entry drops.
+// NextForgetting returns when the leader should propose an entry to drop released locks and finished requests. An entry
+// drops all that are due, so without this, a single one could have to drop very many. While there are few, it returns
+// command.Never.
 func (t *table) NextForgetting() command.Time {
 	const few = 10 * maxExpiriesPerEntry
 	next := command.Never
@@ -236,7 +237,8 @@ func (t *table) NextForgetting() command.Time {
 	return next
 }
 
-// NextRoom implements fsm.Machine.
+// NextRoom returns when a table that has reached these limits drops its next released lock. It returns command.Never if
+// the table is not full, or has no such lock.
 func (t *table) NextRoom(locks, bytes int64) command.Time {
 	if t.freeLocks.len() == 0 || int64(t.locks.len()+t.shares.len()) < locks && t.bytes() < bytes {
 		return command.Never
@@ -419,7 +421,7 @@ const (
 	burstLead    = command.Span(30_000_000_000) // how long before a burst it begins
 )
 
-// Tidy implements fsm.Machine.
+// Tidy reschedules the outdated timers up to now, and a part of the next burst. It changes only derived state.
 func (t *table) Tidy(now command.Time) {
 	t.nextExpiry(now)
 	t.rescheduleAhead(now.Plus(burstLead), burstTimers)

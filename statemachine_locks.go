@@ -20,8 +20,8 @@ type lockFlags uint8
 // that others get the lock soon. That is safe only if no other call of the same caller has learned the longer expiry
 // time. Otherwise the lock would have two holders.
 //
-// So lockOneCall says that the entries so far report this grant to at most one call. A member proposes the Detach only
-// if its own call did not get that answer, and never will. A call that comes after the Detach finds the grant
+// So a Detach shortens only a grant with lockOneCall, of which at most one call has been told. A member proposes the
+// Detach only if its own call did not get that answer, and never will. A call that comes after the Detach finds the grant
 // unclaimed, and gets a full TTL. Reads do not count, because a reader must renew or acquire before it relies on a
 // lock.
 const (
@@ -70,7 +70,8 @@ func (l *lockRecord) heldBy(id command.Caller) bool {
 	return l.owner == id.Client && l.request == id.Request
 }
 
-// onlyClaim returns the token if the grant has lockOneCall, and otherwise 0. A Detach passes it back.
+// onlyClaim returns the value by which a Detach can name this grant. That is the token, or 0 if the grant lacks
+// lockOneCall and so must not be shortened.
 func (l *lockRecord) onlyClaim() uint64 {
 	if l.flags&lockOneCall == 0 {
 		return 0
@@ -141,6 +142,7 @@ func newAcquireOptions(m command.Metadata, share command.Share, sender uint64) *
 	return &acquireOptions{m, share, sender}
 }
 
+// onlySender returns the ID of the client object that has sent the request, or 0 if there are several or it is unknown.
 func (t *acquireOptions) onlySender() uint64 {
 	if t == nil {
 		return 0
@@ -148,7 +150,8 @@ func (t *acquireOptions) onlySender() uint64 {
 	return t.sender
 }
 
-// alsoSentBy returns the options after another Acquire of the same caller, from sender.
+// alsoSentBy returns the options to keep after sender has repeated the request. If that is a second sender, they name
+// none.
 func (t *acquireOptions) alsoSentBy(sender uint64) *acquireOptions {
 	if t.onlySender() == 0 || t.sender == sender {
 		return t

@@ -326,7 +326,9 @@ func (t *table) finishLoad() {
 	slices.SortFunc(t.freeLocks.queue, func(a, b freeLock) int { return cmp.Compare(a.order, b.order) })
 }
 
-// Recovered implements fsm.Machine.
+// Recovered returns the first table of a cluster that replaces one which has lost its quorum. It has no waiters, and its
+// tokens are above floor. leases says whether the grants stay as they are, are in doubt, or are dropped. The grants
+// that isRecord accepts record finished work, such as a job's last run, and always stay.
 func (t *table) Recovered(floor int64, leases fsm.Fate, isRecord func(lock, owner string, m command.Metadata) bool) fsm.Machine {
 	next := newTable()
 	next.now, next.lastToken, next.lastSeq, next.freeCount = t.now, max(t.lastToken, floor), t.lastSeq, t.freeCount

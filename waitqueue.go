@@ -26,7 +26,7 @@ const (
 	waiterEnqueued waiterFlags = 1 << iota // added by Enqueue: it has no open call, so it is never detached
 	waiterRetried                          // its request was retried, so a delayed attempt may still arrive
 	waiterDetached                         // it has no open call, and expires at detachEnd
-	waiterOneCall                          // at most one call is attached; see lockOneCall
+	waiterOneCall                          // at most one call is attached, so its grant gets lockOneCall
 	waiterNewTerm                          // a leader change has detached it; see promotableUntil
 )
 
@@ -37,12 +37,12 @@ type waiter struct {
 	client, request string
 
 	number    uint64       // its order of arrival
-	claim     uint64       // identifies its newest call, so that the end of an older call does not detach it
+	claim     uint64       // the ID of its newest call; Detach and Abandon ignore older calls
 	version   int64        // the version that Enqueue was given, which Cancel may check
 	ttl       command.Span // of the grant that it will get
 	timeout   command.Time // when the caller stops waiting
 	detachEnd command.Time // when it expires if no call reattaches
-	joined    int64        // the leader's wall clock in µs, for listings
+	joined    int64        // when it was queued, by the leader's wall clock in µs; for listings
 	options   *acquireOptions
 
 	timerAt     command.Time // derived: the time of its earliest timer, or 0
@@ -66,9 +66,12 @@ func (w *waiter) detach(end command.Time) {
 // attach marks the waiter as connected. It clears waiterOneCall, because an earlier call may still be attached.
 func (w *waiter) attach() { w.flags &^= waiterDetached | waiterNewTerm | waiterOneCall }
 
-// promotableUntil returns the time until which a detached waiter can be promoted, and at which its grant then expires.
-// After a leader change, a waiter keeps its position for failoverWindow, but it may block a free lock only for
-// reconnectWindow.
+// promotableUntil returns the time until which a detached waiter can still get the lock. If it gets the lock, its
+// unclaimed grant also expires at that time.
+//
+// The time is always reconnectWindow after the waiter was detached, because its caller may be dead, and must not block
+// the lock for long. A leader change gives a waiter the longer failoverWindow to reconnect, but only while somebody
+// else holds the lock.
 func (w *waiter) promotableUntil() command.Time {
 	if w.flags&waiterNewTerm != 0 {
 		return w.detachEnd - command.Time(failoverWindow-reconnectWindow)
@@ -173,8 +176,8 @@ type waitQueue struct {
 	usage usage  // derived: for quotas
 	// index is derived, and finds the waiter of a caller. Without it, each retry or cancellation would scan the queue.
 	index map[callerKey]queuePlace
-	// positions is derived, and has an index for each long queue in which a caller has asked for its position. After a
-	// failover, ten thousand waiters may reconnect at once, and each answer has the waiter's position.
+	// positions is derived, and finds the position of a waiter in a long queue. Its entries are built on first use.
+	// After a failover, ten thousand waiters may reconnect at once, and each must be told its position.
 	positions map[string]*positionIndex
 }
 
@@ -439,13 +442,13 @@ func (t *table) addWaiter(l *openLock, c *command.Command, id command.Caller, fl
 }
 
 // reattach attaches a new call, usually a retry, to its caller's existing waiter. The waiter keeps its position. A
-// first attempt without a request ID may also extend the timeout.
+// call without a request ID may also extend the timeout, unless it is a retry.
 func (t *table) reattach(l *openLock, w *waiter, c *command.Command, r *command.Result) {
 	t.lastSeq++
 	w.claim, w.options = t.lastSeq, w.options.alsoSentBy(t.senderOf(c))
-	alone := w.flags&waiterDetached != 0 && t.hasRule(command.TracksDelivery)
+	onlyCall := w.flags&waiterDetached != 0 && t.hasRule(command.TracksDelivery)
 	w.attach()
-	if alone {
+	if onlyCall {
 		w.flags |= waiterOneCall
 	}
 	if isRetry(c) {

@@ -19,7 +19,7 @@
 // # State
 //
 //   - Counters: `time` is the last stamp, `token` the last token, and `seq` the last number of a waiter or claim.
-//     `freeCount` is how often a grant has ended without a successor.
+//     `freeCount` is how often a grant has ended without promoting a waiter.
 //
 //   - Grant: client, request, version (its token), end (its expiry time), metadata, flags.
 //
@@ -77,10 +77,10 @@
 //  2. The first entry of a term raises `token` to the entry's token floor, if that is between 0 and 2^52. It
 //     detaches each attached waiter that is not `enqueued`, with a detach end of stamp + 10 s, and [2] marks it
 //     `new term`.
-//  3. Apply the commands in order. Each first settles its lock, even if it is then rejected.
+//  3. Apply the commands in order. Before each, settle its lock, even if the command is then rejected.
 //  4. Sweep.
 //
-// Settle expires what was due when a command reached the leader.
+// To settle a lock is to expire what was due when a command reached the leader.
 // Let `due` = max(min(the command's arrival, stamp), prev). While the lock's end ≤ due, free it. A
 // waiter whose end ≤ due is overdue: when its turn comes, it times out or lapses. Other waiters are not
 // touched.
@@ -99,8 +99,8 @@
 //
 // Promote. The waiter gets a grant with a new token, and its own ttl, metadata and `retried`.
 //
-//   - If it is detached, the grant is `unclaimed`, and ends at the claim deadline. That is the detach end, [2] or
-//     8 s earlier for `new term`.
+//   - If it is detached, the grant is `unclaimed`, and ends at the claim deadline. That is the detach end.
+//     [2] For `new term`, it is 8 s earlier, so 2 s after the leader change.
 //   - [2] If claim deadline ≤ stamp, the waiter lapses instead.
 //   - [2] The grant is `one call` if the waiter is `one call` and is neither detached nor `enqueued`.
 //
@@ -192,9 +192,9 @@
 //     differs from the grant's, the grant only becomes `retried`, because another client may rely on it. A waiter
 //     or grant keeps the sender ID of its first Acquire, until a later Acquire has another one, or none.
 //   - Abandon removes the waiter (client, ""), if it has this claim and is not `enqueued`.
-//   - Detach detaches such a waiter of any caller, with end stamp + 2 s, unless it is detached. [2] If it
-//     names the version of the caller's `one call` grant, that becomes `unclaimed` instead of `one call`,
-//     with end = min(end, stamp + 2 s).
+//   - Detach detaches the caller's waiter, if it has this claim, is attached and is not `enqueued`. Its detach
+//     end is stamp + 2 s. [2] If the command names the version of the caller's `one call` grant, that grant
+//     becomes `unclaimed` instead of `one call`, with end = min(end, stamp + 2 s).
 //
 // The last three always answer OK.
 //

@@ -72,17 +72,6 @@
 //
 // [docs/guides/fencing.md] explains what tokens can and cannot do.
 //
-// # SingleCommit
-//
-// With [SingleCommit], no transaction with a lower token commits while yours is open, nor after yours has
-// committed. It saves nothing in four cases:
-//
-//   - An earlier holder's transaction is still open.
-//   - The database is Galera.
-//   - In MySQL, the token is the first for its name.
-//   - In PostgreSQL, the level is REPEATABLE READ or SERIALIZABLE. If that is your connection's default, also
-//     pass WithIsolation, which saves a futile attempt.
-//
 // # Once and its job
 //
 //   - If your function fails, the due time is not stored, so the retry runs.

@@ -64,7 +64,7 @@ func newJob(c client.RaftLockClient, name string, fn Func, opts []Option) *job {
 }
 
 func (j *job) run(ctx context.Context, expression string) error {
-	err := onOwnStack(func() error { return j.prepare(expression) })
+	err := j.onOwnStack(func() error { return j.prepare(expression) })
 	if err != nil {
 		return fmt.Errorf("job %q: %w", j.name, err)
 	}
@@ -76,7 +76,7 @@ func (j *job) run(ctx context.Context, expression string) error {
 	defer j.endTurn()
 	for err == nil {
 		j.nap = nap{}
-		if err = onOwnStack(func() error { return j.retry(ctx, j.step) }); err == nil && j.nap != (nap{}) {
+		if err = j.onOwnStack(func() error { return j.retry(ctx, j.step) }); err == nil && j.nap != (nap{}) {
 			j.endTurn()
 			err = j.takeNap(ctx)
 		}

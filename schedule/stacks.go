@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"iter"
+	"runtime/debug"
 	"time"
 )
 
@@ -10,10 +11,22 @@ import (
 
 // onOwnStack calls f on a stack that is freed when f returns. The caller's own would stay large while the job
 // is idle. Unlike a go statement, iter.Pull passes a panic or runtime.Goexit on to the caller.
-func onOwnStack(f func() error) (err error) {
-	call, _ := iter.Pull(func(func(struct{}) bool) { err = f() })
+func (j *job) onOwnStack(f func() error) (err error) {
+	call, _ := iter.Pull(func(func(struct{}) bool) {
+		defer j.logPanic()
+		err = f()
+	})
 	call()
 	return err
+}
+
+// logPanic logs a panic, and lets it go on. iter.Pull passes on only its value, so the trace of the crash
+// does not show where it began.
+func (j *job) logPanic() {
+	if p := recover(); p != nil {
+		j.log.Logger().Error("panic in a callback or the client of a scheduled job", "job", j.name, "panic", p, "stack", string(debug.Stack()))
+		panic(p)
+	}
 }
 
 // awaitTurn lets jobs start in turns, so that few have a step under way. A turn lasts until the job waits for a due time,

@@ -4,11 +4,29 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 )
+
+func TestPanicOfOnErrorIsLoggedWithItsStack(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		var log strings.Builder
+		defer func() {
+			if recover() == nil || !strings.Contains(log.String(), "schedule.brokenReport") {
+				f.Errorf("the log does not say where the panic began: %q", log.String())
+			}
+		}()
+		c := withLogger{f.Client(), slog.New(slog.NewTextHandler(&log, nil))}
+		fail := func(context.Context, time.Time, int64) error { return errors.New("no") }
+		_ = Run(f.Context(), c, "report", "@every 1s", fail, OnError(brokenReport))
+	})
+}
+
+func brokenReport(time.Time, error) { panic("broken") }
 
 func TestPanicOfOnErrorReachesTheCallerOfRun(t *testing.T) {
 	inCluster(t, func(f *fixture) {

@@ -23,9 +23,10 @@ func newLabel(ctx context.Context, process string) (labelled context.Context, la
 }
 
 // mayLeak reports whether the process has ended in a way after which services do not clean up: it
-// was killed, has failed, or was stopped during its start. The scenario's mutex is held.
+// was killed, has failed, or was stopped during its start. A start can take any time, so only work that
+// repeats shows its end. The scenario's mutex is held.
 func (p *Process) mayLeak() bool {
-	stoppedEarly := p.replaced.Load() && (!p.hasLocked.Load() || p.lifetime < repeatsAfter)
+	stoppedEarly := p.replaced.Load() && (!p.worked || p.lifetime < repeatsAfter)
 	return p.service.killed.Load() || p.failed || stoppedEarly
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -21,12 +23,41 @@ func startSlowly(ctx context.Context, p *testcluster.Process) error {
 	return lead(ctx, p)
 }
 
+// migrateSlowly is like startSlowly, but its start has a lock and takes 20 s.
+func migrateSlowly(ctx context.Context, p *testcluster.Process) error {
+	closed := make(chan int)
+	go forgotten(closed)
+	_ = client.Do(ctx, p.Client(), "migration", oneStep, client.WithTTL(time.Second))
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(20 * time.Second):
+	}
+	defer close(closed)
+	return lead(ctx, p)
+}
+
 // leakAfterKill leaks at the same line in each process that replaces another, whether it is killed or not.
 func leakAfterKill(ctx context.Context, p *testcluster.Process) error {
 	if p.Name() != "p1" && p.Name() != "p2" {
 		go forgotten(make(chan int))
 	}
 	return lead(ctx, p)
+}
+
+// leakInFirstProcesses leaves no leak in the processes that last until the end.
+func leakInFirstProcesses(ctx context.Context, p *testcluster.Process) error {
+	if p.Name() == "p1" || p.Name() == "p2" || p.Name() == "p3" || p.Name() == "p4" {
+		go forgotten(make(chan int))
+	}
+	return lead(ctx, p)
+}
+
+func TestReplacedProcessMayLeakOnlyUntilItWorks(t *testing.T) {
+	out, _ := exploreInChild(t, "replaced_during_start", "default")
+	wantOutput(t, out, `(?s)\APASS\n.*forgotten`)
+	out, _ = exploreInChild(t, "leak_until_rollout", "default")
+	wantOutput(t, out, "(?s)never end.*forgotten")
 }
 
 // It runs in a child process, because the goroutines stay, and TestMain then lists them.

@@ -36,7 +36,6 @@ func (c *processClient) Acquire(ctx context.Context, req *client.AcquireRequest)
 	if ctx.Err() != nil {
 		latency = cancelledLatency
 	}
-	c.process.hasLocked.Store(true)
 	c.process.delay(latency)
 	if req == nil {
 		return c.Client.Acquire(ctx, req)

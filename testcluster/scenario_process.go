@@ -22,22 +22,22 @@ const restartDelay = time.Second
 // Process is one run of a service in a Scenario, from its start to its stop or kill.
 // Its methods may be called concurrently.
 type Process struct {
-	scenario  *Scenario
-	name      string
-	index     int
-	locks     *processClient
-	host      *httpHost
-	service   *service
-	exited    chan struct{} // closed when its function has returned, and its client is closed
-	label     string        // of its goroutines
-	replaced  atomic.Bool
-	hasLocked atomic.Bool // it has asked for a lock
+	scenario *Scenario
+	name     string
+	index    int
+	locks    *processClient
+	host     *httpHost
+	service  *service
+	exited   chan struct{} // closed when its function has returned, and its client is closed
+	label    string        // of its goroutines
+	replaced atomic.Bool
 
 	// The scenario's mutex guards the rest.
 	dice        *rand.Rand
 	fault       *injection      // the one that it suffers, or nil
 	storeFailed bool            // a fault has broken a connection to the database
 	failed      bool            // it has returned an error, and is restarted
+	worked      bool            // it has made a step that repeats, under a lock
 	lifetime    time.Duration   // until it was told to stop
 	dialer      *sqldriver.Pool // nil before DialPostgreSQL
 	*past                       // a pointer keeps Process comparable

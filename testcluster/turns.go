@@ -107,6 +107,7 @@ func (s *Scenario) noteTurn(at step) {
 	} else if elapsed-first > repeatsAfter {
 		t.repeats = true
 	}
+	p.worked = p.worked || t.repeats && len(at.grants) > 0
 	t.commits = t.commits || at.commits
 	t.matters = t.matters || at.writes || at.sql == "" || len(s.guardsOf(at)) == 0
 	s.absent[t] = !t.repeats

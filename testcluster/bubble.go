@@ -171,8 +171,8 @@ func (g bubbled) isUnstoppable() bool {
 	return strings.Contains(g.text, "\ncreated by gorm.io/gorm/internal/lru.NewLRU")
 }
 
-// header is what a goroutine of a bubble starts with when it is printed.
-var header = regexp.MustCompile(`^goroutine \d+ \[(.*), (synctest bubble \d+)(?:, [^]]*)?\]:`)
+// header is what a goroutine of a bubble starts with when it is printed. Its profiler labels may follow.
+var header = regexp.MustCompile(`^goroutine \d+ \[(.*?), (synctest bubble \d+)`)
 
 // ownBubble returns the name of the caller's bubble, or "".
 func ownBubble() string {

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"context"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -58,6 +59,12 @@ func TestReplacedProcessMayLeakOnlyUntilItWorks(t *testing.T) {
 	wantOutput(t, out, `(?s)\APASS\n.*forgotten`)
 	out, _ = exploreInChild(t, "leak_until_rollout", "default")
 	wantOutput(t, out, "(?s)never end.*forgotten")
+}
+
+func TestLeakIsNamedIfStacksShowTheirLabels(t *testing.T) {
+	t.Setenv("GODEBUG", os.Getenv("GODEBUG")+",tracebacklabels=1")
+	out, _ := exploreInChild(t, "leak_beside_kills", "default")
+	wantOutput(t, out, `never end:\n.*labels.*\n.*forgotten`)
 }
 
 // It runs in a child process, because the goroutines stay, and TestMain then lists them.

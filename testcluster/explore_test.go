@@ -66,6 +66,7 @@ func TestExploreChild(t *testing.T) {
 	t.Run("ended_during_start", briefly(startSlowly, testcluster.WithFaults(testcluster.FaultKill, testcluster.FaultRollingRestart)))
 	t.Run("replaced_during_start", briefly(migrateSlowly, testcluster.WithFaults(testcluster.FaultRollingRestart)))
 	t.Run("leak_until_rollout", briefly(leakInFirstProcesses, testcluster.WithFaults(testcluster.FaultRollingRestart), testcluster.WithoutReruns()))
+	t.Run("check_of_duration", exploring(expectsTheDuration, brief()...))
 	t.Run("leak_beside_kills", briefly(leakAfterKill, testcluster.WithFaults(testcluster.FaultKill), testcluster.WithoutReruns()))
 	t.Run("unknown_host", running(1, callsUnknownHost))
 	t.Run("log_seed", exploring(logSeed, testcluster.WithDuration(time.Second)))

@@ -87,7 +87,7 @@ func (r *reduction) fails(script []*injection) bool {
 		return false
 	}
 	r.reruns++
-	rerun := &trial{kind: replayTrial, seed: r.smallest.seed, script: script, baseline: r.smallest.baseline}
+	rerun := &trial{kind: replayTrial, seed: r.smallest.seed, script: script, baseline: r.smallest.baseline, debt: r.smallest.debt}
 	if r.run(r.t, rerun); rerun.passed || !rerun.ran {
 		return false
 	}

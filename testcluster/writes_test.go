@@ -74,6 +74,27 @@ func TestExploreWaitsForAWriteThatComesAfterTheFaults(t *testing.T) {
 	}
 }
 
+// expectsTheDuration fails in a seed that lasts longer for the sake of a write.
+func expectsTheDuration(t *testing.T, s *testcluster.Scenario) {
+	begun := time.Now()
+	s.Run(2, leading(func(ctx context.Context, _ int64) error {
+		return repeat(ctx, func() {
+			if _ = testcluster.Step(ctx); time.Since(begun) > 3*time.Minute {
+				_ = testcluster.Step(ctx)
+			}
+		})
+	}))
+	if time.Since(begun) > 4*time.Minute {
+		t.Error("the run was too long")
+	}
+}
+
+func TestRerunsLastAsLongAsTheirSeed(t *testing.T) {
+	skipUnderRace(t)
+	out, _ := exploreInChild(t, "check_of_duration", "default")
+	wantOutput(t, out, "the bug needs no fault")
+}
+
 func TestExploreAcceptsWritesThatNoPauseOutlasts(t *testing.T) {
 	skipUnderRace(t)
 	t.Run("at a stop", briefly(leading(writeAtStop)))

@@ -280,3 +280,25 @@ func TestHeldLockOutlastsSeveralReboots(t *testing.T) {
 		}
 	})
 }
+
+// A service that fails at its start, as with a wrong cron expression, stops in the middle of its takeover.
+func TestStopDuringATakeoverCostsNoGracePeriod(t *testing.T) {
+	const statement = 200 * time.Millisecond
+	for _, ephemeral := range []bool{true, false} {
+		for _, afterTheClaim := range []time.Duration{0, statement, 3 * statement} {
+			onMachine(t, func(t *testing.T, s *site, old *testcluster.Instance) {
+				s.Stop(old)
+				s.Arbiter().Delay(statement)
+				failing := map[bool]func(string) *testcluster.Instance{true: s.StartEphemeral, false: s.Start}[ephemeral]("")
+				for s.record().Began.Reason != mandate.WasClosed {
+					time.Sleep(statement / 4)
+				}
+				time.Sleep(afterTheClaim)
+				s.stopsInTime(failing)
+				s.Arbiter().Heal()
+				s.grantsWithin(8*time.Second, s.Start("").Client())
+				s.beganBy(mandate.WasClosed)
+			})
+		}
+	}
+}

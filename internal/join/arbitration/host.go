@@ -36,7 +36,8 @@ type Host interface {
 	StoppedLog() (node, index uint64)
 	// StoreGeneration makes the generation of a seat durable, unless that seat has ended.
 	StoreGeneration(*Seat, int64) (kept bool, _ error)
-	// StopForTakeover stops the node, so that its log is final. It returns nil if a leader has appeared.
+	// StopForTakeover stops the node, so that its log is final. It returns nil if a leader has appeared,
+	// or the instance has left. Otherwise the keeper must call FinishTakeover.
 	StopForTakeover() (*Remains, error)
 	// FinishTakeover begins the generation of the record if that was claimed. Otherwise it resumes the node.
 	FinishTakeover(from *Remains, r *mandate.Record, pause fsm.Leases, work *workcopy.Stored, claimed bool) error

@@ -348,8 +348,16 @@ func (j *job) report(due time.Time, err error) {
 	case errors.Is(err, ErrClock):
 		j.group.warnings.Warn(log, now, "clock skew delays a scheduled job", "job", j.name, "error", err)
 	default:
-		j.log.WarnOfOutage(context.Background(), "cannot read or write the record of a scheduled job; retrying", "job", j.name, "error", err)
+		j.log.WarnOfOutage(context.Background(), "cannot read or write the record of a scheduled job; retrying", "job", j.name, "error", withoutDetails(err))
 	}
+}
+
+// withoutDetails leaves out the code and the details of a client's error, which repeat its cause.
+func withoutDetails(err error) string {
+	if e, found := failure.Find[*client.ClientError](err); found && e.Err != nil {
+		return strings.Replace(err.Error(), e.Error(), e.Err.Error(), 1)
+	}
+	return err.Error()
 }
 
 // now has no monotonic reading, because due times follow the wall clock.

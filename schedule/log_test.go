@@ -56,6 +56,19 @@ func TestOneOutageGivesAFewLinesAMinute(t *testing.T) {
 	}, testcluster.WithGRPC())
 }
 
+func TestOutageIsLoggedWithoutCodesAndDetails(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		locks, log := f.loggedClient()
+		f.Crash(0)
+		f.Crash(1)
+		f.startJob(locks, "sync", "* * * * *", succeed)
+		sleepTo(2 * time.Minute)
+		if text := log.String(); !strings.Contains(text, "read the record: ") || strings.Contains(text, "(code: ") {
+			f.Errorf("the log is:\n%s", text)
+		}
+	}, testcluster.WithGRPC())
+}
+
 func TestFailingRunsDoNotFloodTheLogOrHideAGivenUpTime(t *testing.T) {
 	inCluster(t, func(f *fixture) {
 		locks, log := f.loggedClient()

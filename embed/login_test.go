@@ -43,7 +43,7 @@ func TestLoginNamesTheCallerForThePolicy(t *testing.T) {
 		{"ada", "/v1/acquire", `{"lock": "b1", "ttl": "1h"}`, 200, "lease"},
 		{"ada", "/v1/acquire", `{"lock": "a"}`, 403, "lacks the permission"},
 		{"ada", "/locks?format=json", "", 200, `"name":"b1"`},
-		{"ada", "/plain", "", 403, "use https"},
+		{"ada", "/plain", "", 403, "use https with a client certificate"},
 		{"eve", "/locks", "", 403, "does not accept"},
 		{secret.InstanceName, "/v1/locks", "", 403, "does not accept"},
 	} {

@@ -146,7 +146,7 @@ func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Cal
 // may trust other CAs, or ask for no certificate. It returns the verified certificate, if any.
 func verifyClient(rules *tls.Config, state *tls.ConnectionState, answer http.Header, verified *recentChains) (*x509.Certificate, error) {
 	if state == nil {
-		return nil, errors.New("this member's clients must use TLS: use https, or serve this handler with embed.BehindLogin")
+		return nil, errors.New("this member's clients must use TLS: use https with a client certificate, or serve this handler with embed.BehindLogin")
 	}
 	shown := state.PeerCertificates
 	required := rules.ClientAuth == tls.RequireAnyClientCert || rules.ClientAuth == tls.RequireAndVerifyClientCert

@@ -47,6 +47,13 @@ func TestWrapperThatHidesFailoversIsRefused(t *testing.T) {
 	}
 }
 
+func TestRefusedWrapperIsNotAskedForASecret(t *testing.T) {
+	_, err := Open(Config{Arbiter: opaque{arbiter.Kubernetes("billing")}})
+	if err == nil || strings.Contains(err.Error(), "Secret") {
+		t.Error(err)
+	}
+}
+
 func TestWrapperKeepsTheDescriptionOfItsStore(t *testing.T) {
 	cfg := Config{Arbiter: unwrapping{newDatabase(t)}}
 	if !cfg.needsGeneratedSecret() || !cfg.hasLocalArbiter() {

@@ -3,6 +3,7 @@ package join
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,4 +118,18 @@ func (s *site) storedJob(name string) (job jobrecord.Job) {
 		check(s.t, job.Add(lock))
 	}
 	return job
+}
+
+func TestInstanceWithAnotherClusterNameShowsItsCountdown(t *testing.T) {
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		old, renamed := s.Instances()[0], s.startWith(settings{clusterName: "billing"})
+		time.Sleep(15 * time.Second)
+		if health := s.health(renamed); strings.Contains(health, "takes over in") {
+			t.Errorf("while the old instance runs: %s", health)
+		}
+		s.Stop(old)
+		time.Sleep(15 * time.Second)
+		s.says(s.health(renamed), "the record belongs to another cluster")
+		s.says(s.health(renamed), "unless a voter renews it, an instance takes over in")
+	})
 }

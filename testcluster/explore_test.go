@@ -59,6 +59,7 @@ func TestExploreChild(t *testing.T) {
 		t.Run("abandoned_"+name, via.deadlocking(takeWith(), testcluster.WithoutReruns()))
 	}
 	t.Run("leak_with_check", exploring(leakWithCheck, brief(testcluster.WithoutReruns(), testcluster.WithFaults(testcluster.FaultLeaderCrash))...))
+	t.Run("minutely_with_check", exploring(minutelyWithCheck, brief(testcluster.WithFaults(testcluster.FaultLeaderCrash))...))
 	t.Run("late_steps", exploring(lateSteps, brief(testcluster.WithFaults(testcluster.FaultCut), testcluster.WithoutReruns())...))
 	t.Run("elusive_steps", briefly(elusiveSteps()))
 	t.Run("too_few_seeds", briefly(leading(fortySteps), testcluster.WithExtraSeeds(1)))

@@ -206,12 +206,7 @@ func (s *Scenario) checkRecovery() {
 	s.enter(checking)
 	recovered := time.Now().Add(-retryMargin)
 	s.awaitCycle()
-	if len(s.checks) > 0 {
-		s.logStoppedWork(healed)
-	}
-	for _, check := range s.checks {
-		check()
-	}
+	s.runChecks(healed)
 	s.checkProgress(recovered)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +230,7 @@ func (s *Scenario) Go(fn func(ctx context.Context)) {
 
 // OnRecovered registers a function that Run calls after all faults are healed and the locks of dead
 // processes have expired. The service runs undisturbed until check returns, so check can sleep and
-// expect progress. The work that has stopped by then is listed before check's errors.
+// expect progress. If check fails, the report also lists the work that had stopped before it.
 func (s *Scenario) OnRecovered(check func()) {
 	s.t.Helper()
 	s.requireSetup("OnRecovered", check != nil)

@@ -78,17 +78,32 @@ func (s *Scenario) checkProgress(recovered time.Time) {
 	}
 }
 
-// logStoppedWork explains a failure of OnRecovered's checks in advance. They must not wait for the
-// verdict of checkProgress, or a service that takes minutes to recover would pass them.
-func (s *Scenario) logStoppedWork(healed time.Time) {
+// runChecks calls the functions of OnRecovered. They must not wait for the verdict of checkProgress,
+// or a service that takes minutes to recover would pass them. The work that has stopped so far is only
+// a suspicion, because rare work may not have been due. So it is shown only to explain a failure.
+func (s *Scenario) runChecks(healed time.Time) {
+	if len(s.checks) > 0 && !s.t.Failed() {
+		suspicion := s.suspectStoppedWork(healed)
+		defer func() { // a check may call Fatal
+			if suspicion != "" && s.t.Failed() {
+				s.t.Log(suspicion)
+			}
+		}()
+	}
+	for _, check := range s.checks {
+		check()
+	}
+}
+
+func (s *Scenario) suspectStoppedWork(healed time.Time) string {
 	quiet := min(time.Since(healed), s.cfg.period())
 	switch stopped, unlocked := s.stoppedWork(time.Now().Add(-quiet)); {
-	case s.t.Failed():
 	case unlocked != nil:
-		s.t.Logf("testcluster: work goes on without its lock so far:\n%s\n%s", firstLines(unlocked), unlockedCure)
+		return fmt.Sprintf("testcluster: before that check, work went on without its lock:\n%s\n%s", firstLines(unlocked), unlockedCure)
 	case stopped != nil:
-		s.t.Logf("testcluster: work has stopped, at least for the last %v:\n%s\n%s", quiet, firstLines(stopped), stoppedCure)
+		return fmt.Sprintf("testcluster: before that check, work had stopped for at least %v:\n%s\n%s", quiet, firstLines(stopped), stoppedCure)
 	}
+	return ""
 }
 
 func firstLines(lines []string) string {

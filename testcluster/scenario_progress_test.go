@@ -60,7 +60,31 @@ func leakWithCheck(t *testing.T, s *testcluster.Scenario) {
 	})
 }
 
-func TestExploreExplainsBeforeOnRecoveredFails(t *testing.T) {
+func TestExploreExplainsWhyOnRecoveredFails(t *testing.T) {
 	out, _ := exploreInChild(t, "leak_with_check", "default")
-	wantOutput(t, out, `(?s)p1 holds "a" without using it.*nobody is served`)
+	wantOutput(t, out, `(?s)nobody is served.*p1 holds "a" without using it`)
+}
+
+// minutelyWithCheck works so rarely that the recovery from the faults can pass without a step.
+func minutelyWithCheck(_ *testing.T, s *testcluster.Scenario) {
+	s.OnRecovered(func() {})
+	s.Run(1, func(ctx context.Context, p *testcluster.Process) error {
+		return client.Lead(ctx, p.Client(), "leader", func(ctx context.Context, _ int64) error {
+			for {
+				select {
+				case <-time.After(58 * time.Second):
+					_ = testcluster.Step(ctx)
+				case <-ctx.Done():
+					return nil
+				}
+			}
+		}, client.WithTTL(5*time.Second))
+	})
+}
+
+func TestExploreSuspectsNothingIfOnRecoveredPasses(t *testing.T) {
+	out, failed := exploreInChild(t, "minutely_with_check", "default", "-test.v")
+	if failed || strings.Contains(out, "has not run") {
+		t.Errorf("a correct service is blamed:\n%s", out)
+	}
 }

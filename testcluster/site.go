@@ -30,14 +30,19 @@ type site struct {
 	inLibrary bool
 }
 
+// String has all lines, so that two sites never look the same in a message.
 func (s site) String() string {
-	if s.lines[1] == "" {
-		return fmt.Sprintf("%s (%s)", s.name, s.lines[0])
-	}
-	return fmt.Sprintf("%s (%s, from %s)", s.name, s.lines[0], s.lines[1])
+	lines := slices.DeleteFunc(s.lines[:], func(line string) bool { return line == "" })
+	return fmt.Sprintf("%s (%s)", s.name, strings.Join(lines, ", from "))
 }
 
-// place is like String, without the operation.
+// brief has at most two lines, to keep the timeline narrow.
+func (s site) brief() string {
+	s.lines[2] = ""
+	return s.String()
+}
+
+// place is like brief, without the operation.
 func (s site) place() string {
 	if s.lines[1] == "" {
 		return s.lines[0]

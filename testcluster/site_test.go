@@ -40,3 +40,13 @@ func TestSiteTellsFilesOfOneNameApart(t *testing.T) {
 		}
 	}
 }
+
+func TestSiteShowsEachLineThatTellsItApart(t *testing.T) {
+	in := func(file string) runtime.Frame {
+		return runtime.Frame{Function: "shop.save", File: "example.com/shop/" + file, Line: 3}
+	}
+	at := siteOf(sqldriver.Commit, []runtime.Frame{in("tx.go"), in("job.go"), in("worker.go"), in("main.go")})
+	if want := "Commit (tx.go:3, from job.go:3, from worker.go:3)"; at.String() != want {
+		t.Errorf("got %v, want %s", at, want)
+	}
+}

@@ -44,7 +44,7 @@ type event struct {
 func (e event) String() string {
 	line := fmt.Sprintf("%9.3fs  %-3s %s", e.at.Seconds(), e.who, e.text)
 	if e.site != (site{}) {
-		line += " " + e.site.String()
+		line += " " + e.site.brief()
 	}
 	return line + e.details + "\n"
 }

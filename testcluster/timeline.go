@@ -111,8 +111,9 @@ func (l *timeline) summary() string {
 	return l.format(func(i int) bool { return shown[i] || i >= len(l.events)-shownEvents })
 }
 
-// leadingTo shows the faults before a violation, and the last steps of the processes involved: the
-// violator, the last two others that have written, and the victims of the suspects.
+// leadingTo shows the faults before a violation, the takeovers and stale steps that the suspects have
+// caused, and the last steps of the processes involved: the violator, the last two others that have
+// written, and the victims of the suspects.
 func (l *timeline) leadingTo(violation int) string {
 	left, shown, faults := map[string]int{l.events[violation].who: shownSteps}, map[int]bool{violation: true}, 0
 	for _, e := range slices.Backward(l.events[:violation]) {
@@ -120,14 +121,19 @@ func (l *timeline) leadingTo(violation int) string {
 			left[e.who] = shownSteps
 		}
 	}
+	effectsLeft := map[*injection]int{}
 	for _, f := range l.suspects() {
-		left[f.at.process.name] = shownSteps
+		left[f.at.process.name], effectsLeft[f] = shownSteps, shownSteps
 	}
 	for i, e := range slices.Backward(l.events[:violation]) {
-		if e.level == faultLevel && faults < shownFaults {
+		switch {
+		case e.level == faultLevel && faults < shownFaults:
 			shown[i] = true
 			faults++
-		} else if e.details != "" && left[e.who] > 0 {
+		case (e.level == staleLevel || e.level == takeoverLevel) && effectsLeft[e.fault] > 0:
+			shown[i] = true
+			effectsLeft[e.fault]--
+		case e.details != "" && left[e.who] > 0:
 			shown[i] = true
 			left[e.who]--
 		}

@@ -28,7 +28,7 @@ func (p *Process) DialPostgreSQL(_ context.Context, network, address string) (ne
 	s := p.scenario
 	s.mu.Lock()
 	if p.dialer == nil {
-		dialer := s.sessions.NewDialer(p.poolOwner("pgx", ""))
+		dialer := s.sessions.NewDialer(p.poolOwner("pgx", "", true))
 		if !p.dead() {
 			s.exits.Go(func() { p.disconnectAtEnd(dialer) })
 		}

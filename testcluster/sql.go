@@ -36,7 +36,7 @@ func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
 	if p.dead() {
 		return nil, errDead
 	}
-	pool, err := s.sessions.Open(p.poolOwner(driverName, dataSource), driverName, dataSource)
+	pool, err := s.sessions.Open(p.poolOwner(driverName, dataSource, false), driverName, dataSource)
 	if err != nil {
 		err = fmt.Errorf("testcluster: open the database: %w", err)
 		s.refuse(p.name, err)
@@ -52,11 +52,11 @@ func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
 	return db, nil
 }
 
-func (p *Process) poolOwner(driverName, dataSource string) sqldriver.Process {
+func (p *Process) poolOwner(driverName, dataSource string, onSocket bool) sqldriver.Process {
 	return sqldriver.Process{
 		Life: p.host.life,
 		NewStepper: func() sqldriver.Stepper {
-			return &sqlStepper{process: p, checked: p.scenario.newCheckedSession(driverName, dataSource)}
+			return &sqlStepper{process: p, onSocket: onSocket, checked: p.scenario.newCheckedSession(driverName, dataSource)}
 		},
 		Backoff:       newBackoff(),
 		Refuse:        func(err error) { p.scenario.refuse(p.name, err) },
@@ -95,11 +95,12 @@ func (p *Process) disconnectAtEnd(pool *sqldriver.Pool) {
 
 // sqlStepper makes steps of the operations of one connection.
 type sqlStepper struct {
-	process *Process
-	worked  bool               // the service has made a statement since the last Begin
-	fenced  bool               // package fence has made one
-	wrote   bool               // one of the service's may have written
-	checked *lockcheck.Session // nil without CheckLocks; the scenario's mutex guards it
+	process  *Process
+	onSocket bool               // it does not see the caller's context
+	worked   bool               // the service has made a statement since the last Begin
+	fenced   bool               // package fence has made one
+	wrote    bool               // one of the service's may have written
+	checked  *lockcheck.Session // nil without CheckLocks; the scenario's mutex guards it
 }
 
 func (c *sqlStepper) EndTx() {
@@ -144,7 +145,7 @@ func (c *sqlStepper) Step(ctx, abort context.Context, op sqldriver.Operation, ru
 		where.minor = false // fence.DB commits the service's work, and not only a token
 	}
 	c.worked = op.Name != sqldriver.Begin && (c.worked || !where.minor)
-	at := step{process: p, site: where, sql: op.SQL, commits: op.Commits && !where.minor}
+	at := step{process: p, site: where, onSocket: c.onSocket, sql: op.SQL, commits: op.Commits && !where.minor}
 	c.classify(&at, op)
 	if err := at.await(ctx, abort); err != nil {
 		return err

@@ -108,12 +108,13 @@ type step struct {
 	after   bool
 	delayed *injection // the pause that has held it up, or nil
 
-	sql     string
-	commits bool
-	writes  bool         // it may change the store, or is a commit
-	exposed bool         // and no fenced transaction protects the change
-	grants  []*lockGrant // that were live when it began: those of its context, or else of its process
-	under   []*lockGrant // those of its context, with the innermost even if that has ended
+	onSocket bool // its context is unknown
+	sql      string
+	commits  bool
+	writes   bool         // it may change the store, or is a commit
+	exposed  bool         // and no fenced transaction protects the change
+	grants   []*lockGrant // that were live when it began: those of its context, or else of its process
+	under    []*lockGrant // those of its context, with the innermost even if that has ended
 
 	faultBefore, faultAfter Fault // those that have struck at it
 }
@@ -181,16 +182,25 @@ func (at *step) details() (text string) {
 		}
 	}
 	if text == "" {
-		text = ", without a lock"
-		if len(at.grants) > 0 { // it may use a handle, or another context
-			g := at.grants[len(at.grants)-1]
-			text += fmt.Sprintf(" in its context (its process held %q with token %d)", g.LockID, g.token)
-		}
+		text = at.lockOfProcess()
 	}
 	if at.sql != "" {
 		text += fmt.Sprintf(": %.80q", strings.Join(strings.Fields(at.sql), " "))
 	}
 	return text
+}
+
+// lockOfProcess describes a step that is under no lock of its context.
+func (at *step) lockOfProcess() string {
+	if len(at.grants) == 0 {
+		return ", without a lock"
+	}
+	g := at.grants[len(at.grants)-1]
+	if at.onSocket {
+		return fmt.Sprintf(", in a process that held %q with token %d", g.LockID, g.token)
+	}
+	// It may use a handle, or another context.
+	return fmt.Sprintf(", without a lock in its context (its process held %q with token %d)", g.LockID, g.token)
 }
 
 // trap waits for a step.

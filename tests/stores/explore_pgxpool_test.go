@@ -114,7 +114,7 @@ func TestExplorePgxpool(t *testing.T) {
 	t.Run("refusals", func(t *testing.T) { checkRefusals(t, server) })
 	t.Run("no_token", func(t *testing.T) {
 		unfenced := func(d pooled, ctx context.Context, _ int64) error { return addOneWithPgx(ctx, d.pool) }
-		wantFailure(t, server, "(?s)"+lostDeposit+`.*STALE step Exec \(explore_pgxpool_test.go.*UPDATE account`,
+		wantFailure(t, server, "(?s)"+lostDeposit+`.*STALE step Exec \(explore_pgxpool_test.go[^)]*\), in a process that held "account" with token \d+: "UPDATE account`,
 			onPool(server, depositing(unfenced), testcluster.WithFaults(testcluster.FaultPause)))
 	})
 	t.Run("blind_retry", func(t *testing.T) {

@@ -45,3 +45,28 @@ func TestErrorAtTheDefaultEndpointNamesJoin(t *testing.T) {
 		t.Errorf("a command without endpoints: %v", got)
 	}
 }
+
+func TestErrorAtTheDefaultEndpointSaysHowToReachAnInstance(t *testing.T) {
+	t.Setenv("RAFTLOCK_ENDPOINTS", "")
+	down := Explain(client.ErrUnavailable)
+	for name, c := range map[string]struct {
+		searches     bool
+		args, advice string
+	}{
+		"ls":                  {searches: true, advice: "; " + noLocalInstance},
+		"lock":                {advice: "; " + noLocalSearch},
+		"lock with endpoints": {args: "--endpoints " + defaultEndpoint},
+	} {
+		cmd, flags := &cobra.Command{RunE: func(*cobra.Command, []string) error { return down }, SilenceErrors: true, SilenceUsage: true}, new(Flags)
+		if flags.Register(cmd); c.searches {
+			flags.RegisterLocal(cmd)
+		}
+		cmd.SetArgs(strings.Fields(c.args))
+		if got := NameLocal(cmd, cmd.Execute()); got.Error() != down.Error()+c.advice {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+	if got := NameLocal(&cobra.Command{}, down); got != down {
+		t.Errorf("a command without endpoints: %v", got)
+	}
+}

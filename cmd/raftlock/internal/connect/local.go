@@ -106,13 +106,21 @@ func (s *localSearch) onlyCluster(candidates, found []localsocket.Instance) (*lo
 
 const noLocalInstance = "no instance of this user was found on this machine: run the command as the user of the service, or pass --endpoints"
 
-// NameLocal tells a command that has found no cluster at the default endpoint that it has looked for an instance, too.
+const noLocalSearch = "this command does not look for an instance on this machine: if your service has an arbiter, " +
+	"give it a secret of your own (docs/guides/security.md), and pass --secret-file, and its peer addresses as --endpoints"
+
+// NameLocal adds to the error of a command that has found no cluster at the default endpoint whether it has
+// looked for an instance, too, and how to reach one.
 func NameLocal(cmd *cobra.Command, err error) error {
 	u, ok := errors.AsType[unreached](err)
-	if !ok || cmd.Flags().Lookup("local") == nil || cmd.Flags().Changed("endpoints") {
+	if endpoints := cmd.Flags().Lookup("endpoints"); !ok || endpoints == nil || endpoints.Changed {
 		return err
 	}
-	return exit.New(exit.NoCluster, errors.New(strings.Replace(err.Error(), u.Error(), u.Error()+"; "+noLocalInstance, 1)))
+	advice := noLocalInstance
+	if cmd.Flags().Lookup("local") == nil {
+		advice = noLocalSearch
+	}
+	return exit.New(exit.NoCluster, errors.New(strings.Replace(err.Error(), u.Error(), u.Error()+"; "+advice, 1)))
 }
 
 func listInstances(instances []localsocket.Instance) string {

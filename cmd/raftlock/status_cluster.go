@@ -29,8 +29,8 @@ const quorumAdvice = `No leader is reachable. If this lasts longer than an elect
 To restore it, restart the missing voters with their data directories, or fix the network.
 A cluster with an arbiter recovers by itself, at the latest after the grace period.
 If the voters are permanently lost, shut their machines down, and recover. DURATION is the longest TTL of your programs:
-  with --join:    raftlock recover --live --pause DURATION --dry-run
-  fixed members:  stop ALL members, and run on each survivor: raftlock recover --data-dir DIR --pause DURATION --dry-run`
+  with --join or an arbiter:  raftlock recover --live --pause DURATION --dry-run
+  fixed members:              stop ALL members, and run on each survivor: raftlock recover --data-dir DIR --pause DURATION --dry-run`
 
 // arbiterAdvice replaces quorumAdvice if an instance cannot use the arbiter.
 const arbiterAdvice = `There is no leader, and the arbiter is unavailable. Repair the arbiter, and locks resume by themselves. Do not run a recovery.`

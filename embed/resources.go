@@ -39,7 +39,10 @@ type resources struct {
 }
 
 func newResources(cfg *Config, dataDir func() string) *resources {
-	r := &resources{log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("member", cfg.Name)}
+	r := &resources{log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
+	if cfg.Name != "" { // a generated name is not known yet, and will be in the attribute "process"
+		r.log = r.log.With("member", cfg.Name)
+	}
 	r.disk.measure = func() int64 { return walstore.FreeBytes(dataDir()) }
 	r.disk.bytes, r.low = r.disk.measure(), lowDiskOf(walstore.VolumeBytes(dataDir()))
 	r.free.Store(r.disk.bytes)

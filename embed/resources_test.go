@@ -90,3 +90,13 @@ func TestStatusAndMetricsTellOfABusyHost(t *testing.T) {
 		return err == nil && strings.Contains(strings.Join(status.Members[0].Warnings, ""), "waits 1s for a processor")
 	})
 }
+
+func TestShortageNamesNoEmptyMember(t *testing.T) {
+	for name, want := range map[string]string{"": `RAFTLOCK_MEMORY)"`, "n1": "member=n1"} {
+		var log strings.Builder
+		r := newResources(&Config{Name: name, Logger: slog.New(slog.NewTextHandler(&log, nil))}, t.TempDir)
+		if r.record(time.Now(), 0, 0); !strings.HasSuffix(log.String(), want+"\n") {
+			t.Errorf("with the name %q, the log has %q", name, log.String())
+		}
+	}
+}

@@ -5,10 +5,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/schedule"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // These tests follow recipes of the manual that have no code block, with an arbiter and no other setting.
@@ -65,4 +67,52 @@ func TestRollbackOfARenamedJobCatchesUpUnlessItsRecordIsDeleted(t *testing.T) {
 			}
 		})
 	}
+}
+
+// See "Manage a job" in docs/guides/jobs.md.
+func TestResumedJobCatchesUpUnlessItSkipsMissedTimes(t *testing.T) {
+	for _, c := range []struct {
+		resume func(context.Context, client.RaftLockClient, string) error
+		runs   int64
+	}{{schedule.Resume, 1}, {schedule.SkipMissed, 0}} {
+		withoutJoin(t, 1, func(t *testing.T, s *site) {
+			old := s.Instances()[0]
+			_, stop := s.runJob(old.Client(), "report")
+			time.Sleep(15 * time.Second)
+			check(t, schedule.Pause(t.Context(), old.Client(), "report"))
+			stop()
+			locks := s.Replace(old).Client() // the pause outlasts a deployment
+			runs, stop := s.runJob(locks, "report")
+			defer stop()
+			time.Sleep(time.Until(time.Now().Truncate(10 * time.Second).Add(31 * time.Second))) // just after a due time
+			if runs.Load() != 0 {
+				t.Fatalf("the paused job has run %d times", runs.Load())
+			}
+			check(t, c.resume(t.Context(), locks, "report"))
+			if time.Sleep(8 * time.Second); runs.Load() != c.runs {
+				t.Errorf("it has run %d times before its next due time, want %d", runs.Load(), c.runs)
+			}
+			if time.Sleep(5 * time.Second); runs.Load() != c.runs+1 {
+				t.Errorf("it has run %d times after its next due time, want %d", runs.Load(), c.runs+1)
+			}
+		})
+	}
+}
+
+// See "How many instances" in docs/guides/deployment.md.
+func TestFiveVotersWithAnArbiterTolerateTwoFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true, Voters: 5})
+		for _, i := range start(s.Deployment, 5) {
+			s.grantsWithin(15*time.Second, i.Client())
+		}
+		voters := s.Settle()
+		if len(voters) != 5 {
+			t.Fatalf("there are %d voters", len(voters))
+		}
+		held := s.hold(voters[4].Client(), "kept", usualTTL)
+		s.Kill(voters[:2]...)
+		s.grantsWithin(5*time.Second, voters[4].Client())
+		s.keeps(held)
+	})
 }

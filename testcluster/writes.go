@@ -164,15 +164,7 @@ func (s *Scenario) noteDelay(at step, dropped bool) {
 // pressure. It reports false at once if none is expected.
 func (in injector) strikeAtWrite(f *injection, a aim, limit time.Duration, wanted func(*turn) bool) bool {
 	fits := func(t *turn) bool { return t.isGuarded() && (a.kind != FaultLostCommit || t.commits) && wanted(t) }
-	least := math.MaxInt
-	var expected []*turn
-	in.mu.Lock()
-	for _, t := range in.turns.all {
-		if fits(t) && in.expects(t, limit) {
-			least, expected = min(least, t.pressure(a)), append(expected, t)
-		}
-	}
-	in.mu.Unlock()
+	expected, least := in.expectedWrites(a, limit, fits)
 	if expected == nil {
 		return false
 	}
@@ -202,6 +194,19 @@ func (in injector) strikeAtWrite(f *injection, a aim, limit time.Duration, wante
 		}
 	}
 	return struck
+}
+
+// expectedWrites returns the fitting writes that may come within limit, and the least pressure among them.
+func (in injector) expectedWrites(a aim, limit time.Duration, fits func(*turn) bool) (expected []*turn, least int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	least = math.MaxInt
+	for _, t := range in.turns.all {
+		if fits(t) && in.expects(t, limit) {
+			least, expected = min(least, t.pressure(a)), append(expected, t)
+		}
+	}
+	return expected, least
 }
 
 // expects reports whether a write may come within limit. in.mu is held.

@@ -31,8 +31,11 @@ import (
 //
 // A caller may be disconnected at the moment at which it gets a lock. Such a grant is "unclaimed". It expires after
 // reconnectWindow instead of its TTL, so that a dead caller does not block the lock. A retry claims it, and gets the
-// full TTL. Shortening a grant is safe only if no other call has been told its expiry time, so the flag lockOneCall
-// marks the grants that at most one call was told about.
+// full TTL.
+//
+// The leader may learn only after a grant that it cannot deliver the answer. It then proposes a Detach, which shortens
+// that grant to reconnectWindow. That is safe only if no other call has been told the original expiry time. The flag
+// lockOneCall marks the grants for which this holds.
 
 // These limits are part of the state machine, and are not configurable. Members that disagreed about one would build
 // different tables.
@@ -244,8 +247,8 @@ func (t *table) applyCommand(c *command.Command, prev command.Time, r *command.R
 		return
 	}
 	l := t.open(c.Lock)
-	// For this command, a grant or a waiter has expired if its time is at or before due. That is when the command
-	// reached the leader, so a renewal that arrived in time succeeds, even if it then waited for a slow disk.
+	// due is when the command reached the leader, kept between the timestamps of the previous entry and this one.
+	// Expiry is checked against due, so a renewal that arrived in time succeeds, even if it then waited for a slow disk.
 	due := max(min(c.Arrival, t.now), prev)
 	t.expireBeforeCommand(l, c, due)
 	var own *lockRecord // the grant that the result shows; nil means the lock's oldest grant
@@ -300,7 +303,9 @@ func (t *table) acquire(l *openLock, c *command.Command, r *command.Result) *loc
 		t.queueOrReject(l, c, id, r)
 	}
 	if g != nil {
-		r.Claim = g.onlyClaim() // if this answer cannot be delivered, a Detach names the grant by it
+		// If only this call is told of the grant, Claim is its token. The leader needs that token for a Detach, in
+		// case it cannot deliver the answer.
+		r.Claim = g.onlyClaim()
 	}
 	return g
 }
@@ -399,9 +404,9 @@ func (t *table) queueOrReject(l *openLock, c *command.Command, id command.Caller
 
 // release ends the grant with the command's client and token.
 //
-// A rejection usually shows the lock's oldest grant, and a client that sees another token there concludes that the
-// token in its Release has ended. That would be wrong if the token belongs to another client's share. So release
-// returns such a share, for the rejection to show.
+// It returns the grant that a rejection must show, or nil for the lock's oldest grant. A client compares the token of
+// the grant shown with the one that it has sent. If they differ, it concludes that the grant that it named has ended.
+// So if it has named a live share of another client, the rejection must show that share.
 func (t *table) release(l *openLock, c *command.Command, due command.Time, r *command.Result) *lockRecord {
 	if g := t.grantWith(l, c); g != nil {
 		r.Promoted = t.endGrant(l, g, fsm.Released, due) > 0

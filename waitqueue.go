@@ -69,9 +69,9 @@ func (w *waiter) attach() { w.flags &^= waiterDetached | waiterNewTerm | waiterO
 // promotableUntil returns the time until which a detached waiter can still get the lock. If it gets the lock, its
 // unclaimed grant also expires at that time.
 //
-// The time is always reconnectWindow after the waiter was detached, because its caller may be dead, and must not block
-// the lock for long. A leader change gives a waiter the longer failoverWindow to reconnect, but only while somebody
-// else holds the lock.
+// A detached waiter has two deadlines. It can get the lock only for reconnectWindow, because its caller may be dead,
+// and must not block the lock for long. It keeps its position until detachEnd. Normally the two are equal. After a
+// leader change, detachEnd follows the longer failoverWindow, so this method subtracts the difference.
 func (w *waiter) promotableUntil() command.Time {
 	if w.flags&waiterNewTerm != 0 {
 		return w.detachEnd - command.Time(failoverWindow-reconnectWindow)

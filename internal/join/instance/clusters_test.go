@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -39,12 +40,26 @@ func TestNewcomerJoinsNeitherOfTwoClusters(t *testing.T) {
 				t.Errorf("%s says %q: %v", in.Name(), health.Message, err)
 			}
 		}
+		for _, in := range append(first, second) {
+			s.wantListed(in, newcomer.Name(), false)
+		}
 		s.check(second.Close())
 		time.Sleep(20 * time.Second)
+		s.wantListed(first[0], newcomer.Name(), true)
 		if newcomer.ClusterID() != first[0].ClusterID() || newcomer.Role() != "voter" || first[0].Metrics(t.Context()).Instance.TwoClusters {
 			t.Errorf("with one cluster left, the newcomer is a %s of %q", newcomer.Role(), newcomer.ClusterID())
 		}
 	})
+}
+
+// wantListed checks whether the status of witness shows an instance as serving.
+func (s *site) wantListed(witness *Instance, name string, serves bool) {
+	s.tb.Helper()
+	members := s.verdictOf(witness).Members
+	i := slices.IndexFunc(members, func(m *client.MemberStatus) bool { return m.Name == name })
+	if got := i >= 0 && members[i].Answers && members[i].Problem == ""; got != serves {
+		s.tb.Errorf("%s shows %s as serving: %v, want %v", witness.Name(), name, got, serves)
+	}
 }
 
 func TestSecondClusterThatAnswersLateIsReported(t *testing.T) {

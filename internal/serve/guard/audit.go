@@ -71,8 +71,16 @@ func (c *caller) refused(why error) {
 // name is the identity, or for an unknown caller the name in its certificate.
 func (c *caller) name() string { return cmp.Or(c.identity, c.call.Name()) }
 
+// origin is the caller's address for a log. "@" is how Go writes the unnamed end of a Unix socket.
+func (c *caller) origin() string {
+	if c.call.From == "@" {
+		return "local"
+	}
+	return c.call.From
+}
+
 func (c *caller) who() []any {
-	who := []any{"identity", short(c.name()), "from", c.call.From, "method", c.call.Method}
+	who := []any{"identity", short(c.name()), "from", c.origin(), "method", c.call.Method}
 	if c.call.Lock != "" {
 		who = append(who, "lock", short(c.call.Lock))
 	}

@@ -178,3 +178,31 @@ func TestRefusalsCannotFillTheAuditLog(t *testing.T) {
 		}
 	})
 }
+
+// lastCaller notes who has asked for a release.
+type lastCaller struct {
+	backend.Backend
+	by backend.Caller
+}
+
+func (l *lastCaller) Release(_ context.Context, by backend.Caller, _ *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	l.by = by
+	return &client.ReleaseResult{Released: true}, nil
+}
+
+func TestForcedReleaseSaysWhereItCameFrom(t *testing.T) {
+	for from, want := range map[string]string{"@": "local", "10.0.0.7:4000": "10.0.0.7:4000"} {
+		log, locks := new(bytes.Buffer), new(lastCaller)
+		call := Call{Call: access.Call{Method: pb.RaftLock_Release_FullMethodName, Lock: "a", From: from}, Force: true}
+		ctx, err := NewGate(nil, slog.New(slog.NewTextHandler(log, nil))).Admit(t.Context(), call)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := NewClient(locks).Release(ctx, &client.ReleaseRequest{LockID: "a", Force: true}); err != nil {
+			t.Fatal(err)
+		}
+		if locks.by.Address != want || !strings.Contains(log.String(), " from="+want+" ") {
+			t.Errorf("want %q, but the member is told %q, and the audit log has:\n%s", want, locks.by.Address, log)
+		}
+	}
+}

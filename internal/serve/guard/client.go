@@ -174,7 +174,7 @@ func (g Client) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	if err != nil {
 		return nil, err
 	}
-	by := backend.Caller{Source: withdrawal.Remote, Name: cmp.Or(short(c.name()), "a client"), Address: cmp.Or(c.call.From, "the network")}
+	by := backend.Caller{Source: withdrawal.Remote, Name: cmp.Or(short(c.name()), "a client"), Address: cmp.Or(c.origin(), "the network")}
 	var result *client.ReleaseResult
 	err = RunWhileAllowed(ctx, func(ctx context.Context) (err error) {
 		result, err = g.locks.Release(ctx, by, &own)

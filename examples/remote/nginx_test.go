@@ -17,7 +17,7 @@ import (
 // The guide's configuration of nginx, with one member that runs and two that are down.
 func TestProgramBehindNginx(t *testing.T) {
 	const nginx = "/usr/sbin/nginx"
-	if _, err := os.Stat(nginx); err != nil {
+	if _, err := exec.LookPath(nginx); err != nil {
 		t.Skip("nginx is not installed")
 	}
 	check := func(err error) {

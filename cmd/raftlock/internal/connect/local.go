@@ -24,16 +24,16 @@ const greetLimit = 10 * time.Second
 // localSearch finds the instance that a command uses if it has no endpoints.
 type localSearch struct {
 	cmd    *cobra.Command
-	name   string // of --local
-	places []string
-	server string // the default endpoint
-	inUse  bool   // useSocket was called
+	name   string          // of --local
+	places func() []string // it reads directories, so only a command that searches calls it
+	server string          // the default endpoint
+	inUse  bool            // useSocket was called
 }
 
 // RegisterLocal lets a command without --endpoints use an instance on this machine. It is not for
 // commands that take locks: while their server is down, they would take them in another cluster.
 func (c *Flags) RegisterLocal(cmd *cobra.Command) {
-	c.local = &localSearch{cmd: cmd, places: localsocket.AllPlaces(), server: defaultEndpoint}
+	c.local = &localSearch{cmd: cmd, places: localsocket.AllPlaces, server: defaultEndpoint}
 	cmd.Flags().StringVar(&c.local.name, "local", "", "`name` of the arbiter or of an instance, to choose among several clusters on this machine")
 }
 
@@ -49,7 +49,7 @@ func (s *localSearch) choose(timeout time.Duration, hasCredentials bool) (*local
 	}
 	ctx, cancel := context.WithTimeout(s.cmd.Context(), min(timeout, greetLimit))
 	defer cancel()
-	found := localsocket.Find(ctx, s.places)
+	found := localsocket.Find(ctx, s.places())
 	if err := s.cmd.Context().Err(); err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (s *localSearch) useSocket(cfg *client.Config, chosen *localsocket.Instance
 		if err == nil {
 			return conn, nil
 		}
-		for _, in := range localsocket.Find(ctx, s.places) {
+		for _, in := range localsocket.Find(ctx, s.places()) {
 			if in.SameCluster(chosen.Greeting) {
 				conn, _, err = localsocket.Dial(ctx, in.Path)
 				break

@@ -78,7 +78,8 @@ func TestCommandChoosesItsCluster(t *testing.T) {
 		cmd.SetContext(t.Context())
 		flags.Register(cmd)
 		flags.RegisterLocal(cmd)
-		flags.local.places, flags.local.server = []string{placeWith(t, c.running...)}, testport.Reserve(t)
+		place := placeWith(t, c.running...)
+		flags.local.places, flags.local.server = func() []string { return []string{place} }, testport.Reserve(t)
 		if c.serverIsUp {
 			flags.local.server = server.Addr().String()
 		}

@@ -47,6 +47,12 @@ wineserver -w
 start n1
 start restored
 
+# Wine's services must not be started by a test, whose output they would keep open after its end.
+wineserver -k
+wineserver -w
+wineserver --persistent
+wineboot </dev/null >/dev/null 2>&1
+
 # Under Wine 8, t.TempDir can clean up only in the way that Go has for older file systems.
 cat >wine.go <<'EOF'
 package testing

@@ -37,7 +37,7 @@ explore: ## measure how testcluster.Explore finds planted bugs, and run the corr
 	RAFTLOCK_MEASURE=1 $(GO) test -v -count=1 -timeout 3h ./testcluster -run '^TestMeasureExplore' -bench '^BenchmarkExplore$$' -benchtime 1x
 
 .PHONY: explore-large
-explore-large: ## measure how Explore finds planted bugs in services with 10, 100 and 1 000 statements (RUNS=20 for each; one hour)
+explore-large: ## measure how Explore finds planted bugs in services with 10, 100 and 1 000 statements (RUNS=20 for each; 20 minutes)
 	RAFTLOCK_MEASURE=1 $(GO) -C $(STORES) test -v -count=1 -timeout 6h -run '^TestMeasureExploreLargeServices$$' . -explore.runs $(or $(RUNS),20)
 
 .PHONY: explore-stores

@@ -84,12 +84,13 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		needsAnotherAttempt := err == errTokenGone || err == errScriptRefused || isTransient(err)
 		return needsAnotherAttempt && !isRefusal(err)
 	}
-	err = retry(ctx, passes, func() (err error) {
+	attempt := func() (err error) {
 		if c.DB, err = c.checkSchema(false, rowsOf(ctx, c.pool)); err == nil {
 			tx, err = c.open(ctx)
 		}
 		return err
-	})
+	}
+	err = retry(ctx, passes, func() error { return pastResets(c.pool, attempt) })
 	runs := c.runLogFor(grant)
 	switch {
 	case err == errRepeat:
@@ -115,6 +116,19 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		c.committed.add(c.service+c.name, c.token)
 	}
 	return err == nil, err
+}
+
+// pastResets repeats attempt after a reset, until it has tried a new connection: each reset removes one
+// from the pool, and all others can be dead too. attempt must be safe to repeat after it has taken effect.
+func pastResets(pool *sql.DB, attempt func() error) error {
+	err := attempt()
+	if !isReset(err) {
+		return err
+	}
+	for left := pool.Stats().OpenConnections + 1; left > 0 && isReset(err); left-- {
+		err = attempt()
+	}
+	return err
 }
 
 // open returns a transaction during which the stored token is c.token.

@@ -4,11 +4,19 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"net"
 	"strings"
 )
 
 // isTransient reports whether err is a conflict or a dead pooled connection.
 func isTransient(err error) bool { return errors.Is(err, driver.ErrBadConn) || isConflict(err) }
+
+// isReset reports whether an open connection has broken. Unlike after driver.ErrBadConn, database/sql
+// does not try another one then, because the statement may have run.
+func isReset(err error) bool {
+	failed, ok := errors.AsType[*net.OpError](err)
+	return ok && failed.Op != "dial" && !failed.Timeout()
+}
 
 // isConflict reports whether err is a serialization failure or a deadlock.
 func isConflict(err error) bool {

@@ -64,20 +64,26 @@ func checkMySQLSession(t *testing.T, s *shop) {
 	s.wantRows("orders WHERE n = 2", 4)
 }
 
-// checkDeadConnections has more of them in the pool than Tx makes attempts, as after a restart of the server.
-// lib/pq does not test a connection before it is used.
-func checkDeadConnections(t *testing.T, s *shop) {
-	s.needs(fence.PostgreSQL)
-	pool, conns := connect(t, s.driver, s.source+" application_name=dead"), make([]*sql.Conn, 40)
+// fill gives the pool more idle connections than Tx makes attempts.
+func (s *shop) fill(pool *sql.DB) {
+	conns := make([]*sql.Conn, 40)
 	pool.SetMaxIdleConns(len(conns))
 	for i := range conns {
 		var err error
 		conns[i], err = pool.Conn(s.ctx)
-		must(t, err)
+		must(s.t, err)
 	}
 	for _, conn := range conns {
-		must(t, conn.Close())
+		must(s.t, conn.Close())
 	}
+}
+
+// checkDeadConnections has a pool as after a restart of the server.
+// lib/pq does not test a connection before it is used.
+func checkDeadConnections(t *testing.T, s *shop) {
+	s.needs(fence.PostgreSQL)
+	pool := connect(t, s.driver, s.source+" application_name=dead")
+	s.fill(pool)
 	const sessions = " FROM pg_stat_activity WHERE application_name = 'dead'"
 	s.exec("SELECT pg_terminate_backend(pid)" + sessions)
 	s.await("SELECT 1 - count(*)" + sessions)

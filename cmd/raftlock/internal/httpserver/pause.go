@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/connlimit"
@@ -29,7 +30,7 @@ func (l pausingListener) Accept() (net.Conn, error) {
 	case !isTLS:
 		return pausingConn{conn}, nil
 	case secured.ConnectionState().HandshakeComplete:
-		return pausingTLS{secured}, nil
+		return &pausingTLS{Conn: secured}, nil
 	}
 	return secured, nil // net/http explains a failed handshake only for this type
 }
@@ -40,15 +41,20 @@ type pausingConn struct{ net.Conn }
 func (c pausingConn) CloseWrite() error { return pauseAndAbort(c) }
 
 // pausingTLS is a connection of listenTLS.
-type pausingTLS struct{ *tls.Conn }
+type pausingTLS struct {
+	*tls.Conn
+	firstRead sync.Once
+}
 
 // Read bounds what TLS keeps of an unfinished message, as at the client port.
-func (c pausingTLS) Read(p []byte) (int, error) {
+func (c *pausingTLS) Read(p []byte) (int, error) {
+	// This is limitWrites for the first request. net/http removes each deadline that is set earlier.
+	c.firstRead.Do(func() { _ = c.SetWriteDeadline(time.Now().Add(headerLimit)) }) // it fails if c is closed
 	return c.NetConn().(*connmem.Handshake).ReadData(c.Conn, p)
 }
 
 // CloseWrite is what net/http calls before its pause.
-func (c pausingTLS) CloseWrite() error {
+func (c *pausingTLS) CloseWrite() error {
 	_ = c.Conn.CloseWrite() // the connection ends anyway
 	return pauseAndAbort(c)
 }

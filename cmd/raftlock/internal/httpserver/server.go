@@ -84,10 +84,7 @@ func newHTTPServer(handler http.Handler, log *slog.Logger) *http.Server {
 // limitWrites sets a deadline for writes until the next request, because net/http sets none. TLS writes
 // while it reads if a client asks for new keys. That would wait without end for one that does not read.
 func limitWrites(conn net.Conn, state http.ConnState) {
-	switch state {
-	case http.StateNew:
-		_ = conn.SetWriteDeadline(time.Now().Add(headerLimit)) // it fails if conn is closed
-	case http.StateIdle:
-		_ = conn.SetWriteDeadline(time.Now().Add(idleLimit + headerLimit)) // as above
+	if state == http.StateIdle {
+		_ = conn.SetWriteDeadline(time.Now().Add(idleLimit + headerLimit)) // it fails if conn is closed
 	}
 }

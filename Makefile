@@ -161,7 +161,7 @@ lint-shell:
 	shellcheck .ci/run scripts/*.sh
 
 .PHONY: lint-examples
-lint-examples: ## ruff, mypy, Biome and tsc for the Python and JavaScript examples, Redocly for OpenAPI (needs python3 and Node.js 20.19)
+lint-examples: ## ruff, mypy, Biome and tsc for the Python and JavaScript examples, Redocly for OpenAPI (needs python3 and Node.js 26)
 	scripts/lint-examples.sh
 
 .PHONY: lint-workflows

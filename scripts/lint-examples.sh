@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 tools=$PWD/bin/.linters
 python=(ruff==0.16.9 mypy==2.3.0)
-node=(@biomejs/biome@2.4.10 typescript@5.9.3 @types/node@18.19.130 @redocly/cli@2.83.0)
+node=(@biomejs/biome@2.6.13 typescript@7.1.2 @types/node@26.6.13 @redocly/cli@2.101.1)
 
 if [[ $(cat "$tools/versions" 2>/dev/null) != "${python[*]} ${node[*]}" ]]; then
 	rm -rf "$tools"

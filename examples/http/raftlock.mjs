@@ -1,4 +1,4 @@
-// A raftlock client to copy into your project. It needs only Node.js 18 or later.
+// A raftlock client to copy into your project. It needs only Node.js 26.
 import { randomUUID, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

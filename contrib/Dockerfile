@@ -2,7 +2,7 @@
 #   docker build -f contrib/Dockerfile -t raftlock .
 # Run it with a stop time, which an image cannot set. compose.yaml does that, too:
 #   docker run --stop-timeout 30 --network host --env-file raftlock.env -v raftlock:/data raftlock
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -26,15 +26,15 @@ type Requests struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The items, by kind:
 	//
-	//	 1 Acquire  span within, text lock_id, text client_id, text request_id, int attempt,
-	//	            span ttl, byte wait, span wait_timeout, int priority, int weight,
-	//	            int limit, map metadata
-	//	 2 Release  span within, text lock_id, text client_id, int version
-	//	 3 Renew    span within, text lock_id, text client_id, int version, span new_ttl
-	//	 4 Cancel   nothing more. The caller has left the call with this tag. Send it at
-	//	            most once for a call. It is like the end of a unary call: it withdraws nothing.
-	//	10 Withdraw span within, text lock_id, text client_id, text request_id, int asker (its 64 bits).
-	//	            Version 1. It is CancelWait with a request_id.
+	//   1 Acquire  span within, text lock_id, text client_id, text request_id, int attempt,
+	//              span ttl, byte wait, span wait_timeout, int priority, int weight,
+	//              int limit, map metadata
+	//   2 Release  span within, text lock_id, text client_id, int version
+	//   3 Renew    span within, text lock_id, text client_id, int version, span new_ttl
+	//   4 Cancel   nothing more. The caller has left the call with this tag. Send it at
+	//              most once for a call. It is like the end of a unary call: it withdraws nothing.
+	//  10 Withdraw span within, text lock_id, text client_id, text request_id, int asker (its 64 bits).
+	//              Version 1. It is CancelWait with a request_id.
 	//
 	// `within` is the time until the caller's deadline, or 0 if it has none.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
@@ -111,18 +111,18 @@ type Replies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The items, by kind:
 	//
-	//	 5 Granted   int version, int floor, int acquired_at (microseconds since 1970, or 0),
-	//	             span remaining, map metadata
-	//	 6 Released  byte waiter_promoted
-	//	 7 Refused   int code, text message, map details, byte has_advice; if that is 1:
-	//	             span initial_backoff, span max_backoff, float multiplier, float jitter_factor.
-	//	             RaftLock has this ErrorDetail in its answer.
-	//	 8 Failed    int code, text message, map details.
-	//	             RaftLock has this ErrorDetail in a gRPC status.
-	//	 9 Declined  nothing more. The member did not execute the call. Send it through RaftLock.
-	//	11 Withdrawn nothing more. Version 1.
-	//	12 Queued    nothing more. Version 1. It is not final: the Acquire waits in its lock's queue,
-	//	             and its reply follows. A call gets it at most once.
+	//   5 Granted   int version, int floor, int acquired_at (microseconds since 1970, or 0),
+	//               span remaining, map metadata
+	//   6 Released  byte waiter_promoted
+	//   7 Refused   int code, text message, map details, byte has_advice; if that is 1:
+	//               span initial_backoff, span max_backoff, float multiplier, float jitter_factor.
+	//               RaftLock has this ErrorDetail in its answer.
+	//   8 Failed    int code, text message, map details.
+	//               RaftLock has this ErrorDetail in a gRPC status.
+	//   9 Declined  nothing more. The member did not execute the call. Send it through RaftLock.
+	//  11 Withdrawn nothing more. Version 1.
+	//  12 Queued    nothing more. Version 1. It is not final: the Acquire waits in its lock's queue,
+	//               and its reply follows. A call gets it at most once.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// The id of the cluster, as in the header raftlock-cluster.
 	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`

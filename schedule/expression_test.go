@@ -57,7 +57,7 @@ func TestNewestAgreesWithNext(t *testing.T) {
 func TestBadExpressionNamesItsField(t *testing.T) {
 	for text, want := range map[string]string{
 		"60 * * * *": "the minute", "*/0 * * * *": "the minute", "* * * * ,": "comma", "0 24 * * *": "the hour", "0 0 32 * *": "the day of month",
-		"0 0 30 2 *": "the day of month", "0 0 1 13 *": "the month", "0 0 * * x": "the day of week",
+		"0 24-6 * * *": "the hour", "0 0 30 2 *": "the day of month", "0 0 1 13 *": "the month", "0 0 * * x": "the day of week",
 		"0 0 * * Tues": `"Tues" is wrong: give *, 0 to 7, SUN to SAT`, "H * * * *": "0 to 59", "0 9–17 * * *": `"9\u201317"`,
 		"*-30 * * * *": "the minute", "0 1,*-5/2 * * *": "the hour", "0 0 ?-3 * *": "the day of month",
 		"": "five fields", "* * * *": "five fields", "@often": "such as @daily", "@manual": "no due times",

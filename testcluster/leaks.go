@@ -52,8 +52,8 @@ var (
 	sourceLine    = regexp.MustCompile(`(?m)\t([^\t\n]+\.go):(\d+)`)
 )
 
-// withoutEnded drops the goroutines of processes that may leak. A stack trace has no labels, and a
-// profile has no numbers of goroutines, so the place at which they wait matches the two.
+// withoutEnded drops the goroutines of processes that may leak. GODEBUG can hide the labels in a stack
+// trace, and a profile has no numbers of goroutines, so the place at which they wait matches the two.
 func (p *pulse) withoutEnded(leaked []bubbled) []bubbled {
 	var profile bytes.Buffer
 	_ = pprof.Lookup("goroutine").WriteTo(&profile, 1) // a buffer returns no error

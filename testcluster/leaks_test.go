@@ -61,10 +61,12 @@ func TestReplacedProcessMayLeakOnlyUntilItWorks(t *testing.T) {
 	wantOutput(t, out, "(?s)never end.*forgotten")
 }
 
-func TestLeakIsNamedIfStacksShowTheirLabels(t *testing.T) {
-	t.Setenv("GODEBUG", os.Getenv("GODEBUG")+",tracebacklabels=1")
+func TestLeakIsNamedIfStacksHideTheirLabels(t *testing.T) {
 	out, _ := exploreInChild(t, "leak_beside_kills", "default")
-	wantOutput(t, out, `never end:\n.*labels.*\n.*forgotten`)
+	wantOutput(t, out, `never end:\n.*\{testcluster\.process: .*\n.*forgotten`)
+	t.Setenv("GODEBUG", os.Getenv("GODEBUG")+",tracebacklabels=0")
+	out, _ = exploreInChild(t, "leak_beside_kills", "default")
+	wantOutput(t, out, `never end:\n.*\]:\n.*forgotten`)
 }
 
 // It runs in a child process, because the goroutines stay, and TestMain then lists them.

@@ -19,8 +19,11 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.x"
+          go-version: "1.27.x"
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "26.x"
       - name: Let strace attach to the members that the tests start
         run: sudo sysctl kernel.yama.ptrace_scope=0
       - name: Let Chromium make the user namespace of its sandbox
@@ -50,5 +53,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26.x"
+          go-version: "1.27.x"
       - run: make newest-grpc

@@ -33,7 +33,7 @@ func TestLongProgramWithAnOlderEtcdClientCompiles(t *testing.T) {
 	must(t, err)
 	for _, version := range []string{"v3.5.37", "v3.6.18"} {
 		dir := t.TempDir()
-		mod := fmt.Appendf(nil, "module example.com/shop\ngo 1.26.0\nrequire go.etcd.io/etcd/client/v3 %s\nreplace github.com/raftlock/raftlock => %q\n", version, root)
+		mod := fmt.Appendf(nil, "module example.com/shop\ngo 1.27.0\nrequire go.etcd.io/etcd/client/v3 %s\nreplace github.com/raftlock/raftlock => %q\n", version, root)
 		must(t, os.WriteFile(filepath.Join(dir, "go.mod"), mod, 0o600))
 		must(t, os.WriteFile(filepath.Join(dir, "shop.go"), []byte(etcdProgram), 0o600))
 		for _, args := range [][]string{{"mod", "tidy"}, {"build"}} {

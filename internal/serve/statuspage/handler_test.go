@@ -426,7 +426,10 @@ func (p pipes) Accept() (net.Conn, error) {
 func sendAndStall(t *testing.T, page http.Handler, n int, request string) {
 	listener, server := make(pipes), &http.Server{Handler: page}
 	go server.Serve(listener)
-	t.Cleanup(func() { server.Close() })
+	t.Cleanup(func() {
+		server.Close()
+		time.Sleep(time.Second) // net/http pauses after a body that it has not read to its end
+	})
 	for range n {
 		near, far := net.Pipe()
 		listener <- far

@@ -1,6 +1,8 @@
 package flags
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,9 +15,9 @@ func TestFlagsAndVariablesUseTheParsers(t *testing.T) {
 	f := sub.Flags()
 	every, insecure, try, tls := f.Duration("every", 0, ""), f.Bool("insecure", false, ""), f.Bool("try", false, ""), f.Bool("tls", true, "")
 	FromEnvironment(sub, "insecure")
-	help := f.FlagUsages()
+	help := strings.ReplaceAll(f.FlagUsages(), "[=true|false]", "") // the parser takes more words than these
 	UseParsers(root)
-	if got := f.FlagUsages(); got != help {
+	if got := f.FlagUsages(); !slices.Equal(strings.Fields(got), strings.Fields(help)) {
 		t.Errorf("the help has changed to\n%s", got)
 	}
 	t.Setenv("RAFTLOCK_INSECURE", "yes")

@@ -31,6 +31,7 @@ func TestHTTPEndsASlowBodyButNoStream(t *testing.T) {
 		"GET / HTTP/1.1\r\nHost: a\r\n\r\n":                       time.Hour,
 	} {
 		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(time.Second) // net/http pauses after a body that it has not read to its end
 			near, far := net.Pipe()
 			defer near.Close()
 			ended, begun := make(chan struct{}), time.Now()

@@ -125,7 +125,7 @@ func pastResets(pool *sql.DB, attempt func() error) error {
 	if !isReset(err) {
 		return err
 	}
-	for left := pool.Stats().OpenConnections + 1; left > 0 && isReset(err); left-- {
+	for left := pool.Stats().Idle + 1; left > 0 && isReset(err); left-- {
 		err = attempt()
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -68,5 +69,12 @@ func withRightForm(err error) error {
 	case reflect.Struct:
 		form = `an object, such as {"locks": 500}`
 	}
-	return fmt.Errorf("%q must be %s", wrong.Field, form)
+	return fmt.Errorf("%q must be %s", keyOf(wrong), form)
+}
+
+var listIndex = regexp.MustCompile(`\.\d+$`)
+
+// keyOf leaves out the position in a list, so that the error describes the whole list.
+func keyOf(wrong *json.UnmarshalTypeError) string {
+	return listIndex.ReplaceAllString(wrong.Field, "")
 }

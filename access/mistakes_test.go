@@ -39,6 +39,7 @@ func TestErrorShowsTheRightForm(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"a": {"lock": "x"}}`:                   `"lock" must be a list`,
 		`{"a": {"limits": {"bytes": "64 MiB"}}}`: "67108864",
+		`{"a": {"lock": ["x", ["y"]]}}`:          `"lock" must be a list`,
 		`{"a": {"limits": 5}}`:                   `{"locks": 500}`,
 		`{"a": {"administer": "yes"}}`:           "true or false",
 		`{"a": ["x"]}`:                           `{"lock": [`,

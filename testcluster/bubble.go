@@ -120,13 +120,9 @@ func matcher(all []bubbled) func(pattern string) bool {
 // causeOfMutexWait looks at the caller of the mutex, which may be hidden in the standard library.
 func causeOfMutexWait(waiting []bubbled) string {
 	const lockedBy = `\A.*\n((internal/)?sync\.(runtime_|\(\*(RW)?Mutex\)).*\n.*\n)+`
-	switch some := matcher(waiting); {
-	case some(lockedBy + `sync\.\(\*Once\)`):
+	if matcher(waiting)(lockedBy + `sync\.\(\*Once\)`) {
 		return "a goroutine waits for a sync.Once, sync.OnceFunc or sync.OnceValue, whose function is in a step, a lock call or a sleep. " +
 			"Their mutex cannot work in virtual time: call the function before you start the goroutines that share it, or use a channel with one slot"
-	case some(lockedBy + `(database/sql\..*\n.*\n)*database/sql\.\(\*Stmt\)\.Close`):
-		return "a goroutine closes a prepared statement that another is using. " +
-			"The mutex of sql.Stmt cannot work in virtual time: wait for its users before you close it, or leave it to the end of the process"
 	}
 	return "a goroutine waits for a sync.Mutex. Hold no mutex during Step, a SQL statement, a lock call or a sleep: use a channel with one slot there. " +
 		"Use a sql.Tx from one goroutine at a time"

@@ -128,17 +128,24 @@ func TestExploreEndsAtTheFirstViolation(t *testing.T) {
 	}
 }
 
-func TestExploreNamesAStatementThatIsClosedInUse(t *testing.T) {
-	out := outputOf(t, onSQLite(func(d *depositor, _ context.Context) error {
-		stmt, err := d.db.Prepare("UPDATE account SET token = token")
-		if err != nil {
+func TestExploreLetsAServiceCloseAStatementThatIsInUse(t *testing.T) {
+	var waited atomic.Bool
+	serve := func(d *depositor, ctx context.Context) error {
+		return d.locked(ctx, func(context.Context, int64) error {
+			stmt, err := d.db.Prepare("UPDATE account SET token = token")
+			if err != nil {
+				return err
+			}
+			go stmt.Exec()
+			time.Sleep(time.Microsecond)
+			begun := time.Now()
+			err = stmt.Close()
+			waited.CompareAndSwap(false, time.Since(begun) > 0)
 			return err
-		}
-		go stmt.Exec()
-		time.Sleep(time.Microsecond)
-		return stmt.Close()
-	}, withInvariant))
-	if !strings.Contains(out, "closes a prepared statement that another is using") {
-		t.Error(out)
+		})
+	}
+	testcluster.Explore(t, onSQLite(serve, func(*testcluster.Scenario, *sql.DB) {}), testcluster.WithSeeds(1, 1))
+	if !waited.Load() {
+		t.Error("Close has never waited for the statement")
 	}
 }

@@ -45,6 +45,8 @@ func main() {
 // execute is the program without its process. It has printed the error that it returns.
 func execute(ctx context.Context, args []string, out, errOut io.Writer) (code int, err error) {
 	root := rootCommand()
+	root.InitDefaultHelpCmd() // so that UseParsers sees it
+	flags.UseParsers(root)
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(errOut)
@@ -91,6 +93,5 @@ read from RAFTLOCK_SECRET, unless you pass --secret-file, a TLS flag or --insecu
 		serveCommand(), recoverCommand(), backupCommand(), restoreCommand(), demoCommand(), checkCommand(), versionCommand(),
 		secretCommand(), certCommand(), initCommand(), uiCommand(),
 	)
-	flags.UseParsers(root)
 	return root
 }

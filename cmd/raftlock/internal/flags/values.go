@@ -12,6 +12,9 @@ import (
 
 // UseParsers has package parse read all durations and booleans of cmd and its subcommands.
 func UseParsers(cmd *cobra.Command) {
+	// cobra would add these later, and the help would list "[=true|false]" for them alone.
+	cmd.InitDefaultHelpFlag()
+	cmd.InitDefaultVersionFlag()
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		switch f.Value.Type() {
 		case "bool":

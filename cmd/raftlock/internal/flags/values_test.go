@@ -15,6 +15,7 @@ func TestFlagsAndVariablesUseTheParsers(t *testing.T) {
 	f := sub.Flags()
 	every, insecure, try, tls := f.Duration("every", 0, ""), f.Bool("insecure", false, ""), f.Bool("try", false, ""), f.Bool("tls", true, "")
 	FromEnvironment(sub, "insecure")
+	sub.InitDefaultHelpFlag()
 	help := strings.ReplaceAll(f.FlagUsages(), "[=true|false]", "") // the parser takes more words than these
 	UseParsers(root)
 	if got := f.FlagUsages(); !slices.Equal(strings.Fields(got), strings.Fields(help)) {

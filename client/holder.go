@@ -55,7 +55,7 @@ type holder struct {
 	manual   atomic.Bool  // DoWithLock has it, and does not renew
 	renewing atomic.Int32 // calls of that handle's Renew
 
-	fencedRuns atomic.Value // see callctx.Grant
+	fencedRuns atomic.Value // see grantinfo.Grant
 
 	spare  atomic.Pointer[repeatedRelease]
 	hedges hedgedRenewals // of renewWhenDue

@@ -1,10 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
@@ -14,11 +17,12 @@ import (
 // It is used by pointer: comparing two values would panic.
 type workContext struct {
 	context.Context
-	outer   *workContext // of work under another lock, whose end ends this one; may be nil
-	set     holderSet    // empty under a handle of the program
-	token   int64        // of that handle, if set is empty
-	lookOwn func()       // nil unless the work is under a handle
-	whole   *workContext // of the hold, if this one is of Bind
+	outer   *workContext  // of work under another lock, whose end ends this one; may be nil
+	set     holderSet     // empty under a handle of the program
+	token   int64         // of that handle, if set is empty
+	lookOwn func()        // nil unless the work is under a handle
+	whole   *workContext  // of the hold, if this one is of Bind
+	runs    *atomic.Value // of that piece of work; see grantinfo.Grant
 	wanted  wish
 }
 
@@ -41,16 +45,19 @@ func (c *workContext) Value(key any) any {
 	if key == (callctx.ReleasesKey{}) && len(c.set) > 0 {
 		return c.set[0].releases()
 	}
-	if asked, ok := key.(callctx.GrantKey); ok && len(c.set) > 0 && asked.RaftlockToken == c.set.token() {
-		return c.set[0].forFence()
+	if asked, ok := key.(grantinfo.Key); ok && len(c.set) > 0 && asked.Token == c.set.token() {
+		return c.forFence()
 	}
 	return c.Context.Value(key)
 }
 
 // forFence asks the client that has made the call, so a wrapper hides nothing.
-func (l *holder) forFence() callctx.Grant {
-	grant := callctx.Grant{Runs: &l.fencedRuns}
-	if host, ok := l.host.(callctx.ServiceHost); ok {
+func (c *workContext) forFence() grantinfo.Grant {
+	grant := grantinfo.Grant{Locks: make([]string, len(c.set)), Runs: cmp.Or(c.runs, &c.set[0].fencedRuns)}
+	for i, l := range c.set {
+		grant.Locks[i] = l.lockID
+	}
+	if host, ok := c.set[0].host.(callctx.ServiceHost); ok {
 		grant.Service = host.Service()
 	}
 	return grant

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 const maxName = 256 // as for a lock
@@ -32,7 +34,7 @@ type call struct {
 	due   *time.Time // nil except for Once
 	aside int64      // the due time of the run's row while the work runs
 
-	service    string // see grant
+	service    string // see grantinfo.Grant
 	hasNotRead bool   // no statement has looked at the name's service before share
 }
 
@@ -77,7 +79,7 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		return false, errors.New("fence: the function is nil")
 	}
 	c.aside = -2 - rand.Int64N(math.MaxInt64) // random, because an early commit leaves its row behind
-	grant := grantOf(ctx, c.token)
+	grant := grantinfo.Of(ctx, c.token)
 	c.service = grant.Service
 	var tx *transaction
 	passes := func(err error) bool {

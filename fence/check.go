@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transaction could miss the previous holder's writes; " +
@@ -26,7 +28,7 @@ var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transa
 // In MySQL and SQLite, Check sets no idle timeout, and all transactions for the name wait for tx.
 // In PostgreSQL, those with the same token wait only until the token has been committed.
 func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) (err error) {
-	c := call{DB: d, name: name, token: token, service: grantOf(ctx, token).Service}
+	c := call{DB: d, name: name, token: token, service: grantinfo.Of(ctx, token).Service}
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}
@@ -74,7 +76,7 @@ type PgxTx[Row any] interface {
 
 // CheckPgx is [DB.Check] for a pgx.Tx. It is a function because a method cannot have type parameters.
 func CheckPgx[Row interface{ Scan(...any) error }](ctx context.Context, d *DB, tx PgxTx[Row], name string, token int64) (err error) {
-	c := call{DB: d, name: name, token: token, service: grantOf(ctx, token).Service}
+	c := call{DB: d, name: name, token: token, service: grantinfo.Of(ctx, token).Service}
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}

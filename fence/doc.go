@@ -25,7 +25,7 @@
 //		})
 //	}
 //
-// The package imports only the standard library, and needs no connection to the cluster.
+// The package links no module but the standard library, and needs no connection to the cluster.
 //
 // # Guarantees of a guard
 //

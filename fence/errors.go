@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 // ErrStale is returned if the resource has already seen a higher token, which means that the caller
@@ -46,7 +48,7 @@ var ErrOtherService = errors.New("fence: the name belongs to another service")
 func isRefusal(err error) bool { return errors.Is(err, ErrStale) || errors.Is(err, ErrOtherService) }
 
 // secondCall is permanent only with the holder's context. Any other caller may be a leader, which that would end.
-func (c call) secondCall(g grant) error {
+func (c call) secondCall(g grantinfo.Grant) error {
 	err := fmt.Errorf("%w for %q and the due time %s, so its function was not called; do all steps in one call,"+
 		" or give each its own name, as in fenced.And(lock).Once(ctx, lock+\"/\"+step, …)", ErrSecondCall, c.name, c.due.Format(time.RFC3339))
 	if g.Runs == nil {

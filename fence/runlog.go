@@ -4,6 +4,8 @@ import (
 	"database/sql"
 	"strings"
 	"sync"
+
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 // maxRuns bounds the memory of a runLog. A loop repeats its call long before that.
@@ -23,7 +25,7 @@ type runKey struct {
 }
 
 // runLogFor prefers the log of the grant, which covers all DBs of a run. It returns nil if the call need not be counted.
-func (c call) runLogFor(g grant) *runLog {
+func (c call) runLogFor(g grantinfo.Grant) *runLog {
 	switch {
 	case c.due == nil || g.Lasts: // a leader may ask again and again whether a time is done
 		return nil

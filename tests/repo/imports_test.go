@@ -77,11 +77,14 @@ var unlinked = map[string][]string{
 	"fence":       {"github.com/", "go.", "golang.org/", "google.golang.org/"}, // the standard library is all
 }
 
+// grantInfo has the types that fence shares with client. What it links counts as linked by fence.
+const grantInfo = module + "/internal/base/grantinfo"
+
 func TestHeavyModulesAreNotLinked(t *testing.T) {
 	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		for _, dep := range p.Deps {
-			if slices.ContainsFunc(unlinked[p.name], func(prefix string) bool { return strings.HasPrefix(dep, prefix) }) {
+			if dep != grantInfo && slices.ContainsFunc(unlinked[p.name], func(prefix string) bool { return strings.HasPrefix(dep, prefix) }) {
 				t.Errorf("package %q links %s", p.name, dep)
 			}
 		}
@@ -92,7 +95,7 @@ func TestArbiterLinksOnlyFenceAndTheStandardLibrary(t *testing.T) {
 	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		for _, dep := range p.Deps {
-			if host, _, _ := strings.Cut(dep, "/"); p.name == "arbiter" && strings.Contains(host, ".") && dep != module+"/fence" {
+			if host, _, _ := strings.Cut(dep, "/"); p.name == "arbiter" && strings.Contains(host, ".") && dep != module+"/fence" && dep != grantInfo {
 				t.Errorf("package arbiter links %s", dep)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/fence"
-	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/mutex"
@@ -30,8 +30,8 @@ type ofService struct {
 }
 
 func (c ofService) Value(key any) any {
-	if _, ok := key.(callctx.GrantKey); ok {
-		return callctx.Grant{Service: c.name}
+	if _, ok := key.(grantinfo.Key); ok {
+		return grantinfo.Grant{Service: c.name}
 	}
 	return c.Context.Value(key)
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -16,7 +17,7 @@ import (
 type HoldOption func(*holdOptions)
 
 type holdOptions struct {
-	ttl     time.Duration
+	ttl     time.Duration // 0 unless it was chosen; req has the default
 	maxHold time.Duration // 0 is no limit
 	req     AcquireRequest
 	and     []string // the other locks of a set
@@ -25,8 +26,8 @@ type holdOptions struct {
 }
 
 // WithTTL sets how long the lock stays held after its last renewal, for example after a crash. The
-// default is 30 s, or 10 s for [Lead]. By default, the cluster allows 100 ms to 31 days, and rejects other
-// values with [ErrInvalidTTL].
+// default is 30 s, or the cluster's Limits.DefaultTTL if that is lower. [Lead] has its own. By default, the
+// cluster allows 100 ms to 31 days, and rejects other values with [ErrInvalidTTL].
 //
 // The lock is renewed at least three times per TTL. With a TTL of 2 s or more, a holder keeps the
 // lock through an outage of up to a quarter of the TTL. This assumes that retries are enabled, and
@@ -174,7 +175,7 @@ func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []H
 
 // optionsOf applies the options, checks them and fills in the defaults.
 func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions, error) {
-	o := &holdOptions{ttl: defaultTTL, req: AcquireRequest{LockID: strings.Clone(lockID), Wait: true}}
+	o := &holdOptions{req: AcquireRequest{LockID: strings.Clone(lockID), TTL: defaultTTL, Wait: true}}
 	for _, opt := range opts {
 		opt(o)
 	}
@@ -188,7 +189,7 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	case o.req.ClientID == "":
 		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], clientenv.Instance(c))
 	}
-	o.req.TTL = o.ttl
+	o.req.TTL = cmp.Or(o.ttl, o.req.TTL)
 	return o, nil
 }
 

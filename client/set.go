@@ -68,7 +68,7 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	// granted one of them before that token. This process cannot know: it may have been
 	// paused without noticing. A renewal asks the cluster.
 	renew := func(l *holder) error {
-		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, o.ttl) })
+		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, l.ttl()) })
 	}
 	set.guard(func() { err = set[:len(set)-1].each(renew) })
 	if err = cmp.Or(err, set.loss()); err != nil { // after a sleep, no timer has told of an expiry yet

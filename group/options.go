@@ -43,8 +43,9 @@ func WithMetadata(metadata map[string]string) Option {
 }
 
 // WithTTL sets how long a crashed instance keeps its leadership, its items and its entry in the
-// group. The default is 10 s. See [client.WithTTL].
-func WithTTL(ttl time.Duration) Option { return func(p *participant) { p.ttl = ttl } }
+// group. An election's default is that of [client.Lead]. The others have 10 s, or the cluster's
+// Limits.DefaultTTL if that is lower. See [client.WithTTL].
+func WithTTL(ttl time.Duration) Option { return func(p *participant) { p.ttl = client.WithTTL(ttl) } }
 
 // OnError sets a function that [Announce] and [Spread] call for each failure that does not make
 // them return, and [Election.Run] for each such error of its function.
@@ -118,7 +119,7 @@ type participant struct {
 	clock  clock.Clock
 	group  string
 	self   grouprecord.Holder
-	ttl    time.Duration
+	ttl    client.HoldOption
 
 	onError     func(item string, err error)
 	preference  *preference
@@ -134,7 +135,7 @@ type participant struct {
 
 func newParticipant(locks client.RaftLockClient, name string, opts []Option) (*participant, error) {
 	host, _ := os.Hostname() // the suffix alone is enough
-	p := &participant{client: locks, clock: clientenv.Clock(locks), group: strings.Clone(name), ttl: defaultTTL, place: Balance}
+	p := &participant{client: locks, clock: clientenv.Clock(locks), group: strings.Clone(name), ttl: client.WithDefaultTTL(defaultTTL), place: Balance}
 	p.self.ID = input.Printable(cmp.Or(clientenv.Instance(locks), host), 64) + "-" + strings.ToLower(rand.Text()[:8])
 	for _, opt := range opts {
 		opt(p)
@@ -187,7 +188,7 @@ func (p *participant) checkOptions() error {
 
 // holdAs returns the options of a lock that shows h.
 func (p *participant) holdAs(h grouprecord.Holder) []client.HoldOption {
-	return []client.HoldOption{client.WithTTL(p.ttl), client.WithMetadata(h.Encode())}
+	return []client.HoldOption{p.ttl, client.WithMetadata(h.Encode())}
 }
 
 func (p *participant) report(item string, err error) {

@@ -40,6 +40,7 @@ func (c *recorded) Acquire(ctx context.Context, req *client.AcquireRequest) (*cl
 			return false
 		}
 		op.Token, op.Expires = res.Lock.Version, c.at(res.Lock.ExpiresAt)
+		op.TTL = callctx.OptionsOf(ctx).Report.TTL(op.TTL)
 		op.setFloor(res.Lock.Floor)
 		return true
 	})

@@ -64,7 +64,7 @@ func WithWait(d time.Duration) Option {
 	return func(o *options) { o.wait = o.positive("wait", d) }
 }
 
-// WithTTL sets the TTL of each lock; see [client.WithTTL]. The default is 30 s.
+// WithTTL sets the TTL of each lock; see [client.WithTTL], also for the default.
 func WithTTL(ttl time.Duration) Option {
 	return func(o *options) { o.ttl = o.positive("ttl", ttl) }
 }

@@ -75,11 +75,14 @@ type Set struct {
 // exclude each other, but only through the cluster. Close the Set before you close the client.
 func New(locks client.RaftLockClient, opts ...Option) *Set {
 	s := &Set{locks: locks, clock: clientenv.Clock(locks).Shared(), closed: make(chan struct{}), running: inflight.NewCounter()}
-	s.ttl, s.turn = 30*time.Second, 10*time.Millisecond
+	s.turn = 10 * time.Millisecond
 	for _, opt := range opts {
 		opt(&s.options)
 	}
-	s.terms = []client.HoldOption{client.WithTTL(s.ttl), client.WithMetadata(s.metadata)}
+	s.terms = []client.HoldOption{client.WithMetadata(s.metadata)}
+	if s.ttl != 0 {
+		s.terms = append(s.terms, client.WithTTL(s.ttl))
+	}
 	s.instance = clientenv.Instance(locks)
 	if s.keep > 0 {
 		s.clientID = client.NewClientID(keeperPrefix)

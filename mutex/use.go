@@ -116,7 +116,7 @@ func (s *Set) overstay(u *use) {
 	s.mu.Lock()
 	if u.entry.use == u {
 		u.lost = why
-		u.limit = new(s.clock.AfterFunc(s.ttl, u.grant.abandon))
+		u.limit = new(s.clock.AfterFunc(u.grant.held.TTL(), u.grant.abandon))
 	}
 	s.mu.Unlock()
 	u.cancel(why)

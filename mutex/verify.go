@@ -30,7 +30,7 @@ func (s *Set) verify(ctx context.Context, u *use) error {
 			_ = s.giveUp(u, context.Canceled)
 		}
 	}()
-	res, err := s.locks.Renew(call, &client.RenewRequest{LockID: u.entry.name, ClientID: g.clientID, Version: g.held.Token(), NewTTL: s.ttl})
+	res, err := s.locks.Renew(call, &client.RenewRequest{LockID: u.entry.name, ClientID: g.clientID, Version: g.held.Token(), NewTTL: g.held.TTL()})
 	panicked, u.foreign = false, err != nil || res == nil || !res.Renewed
 	u.verifying = s.clock.Now().Sub(asked)
 	s.noteVerify(u, ctx.Err())

@@ -99,7 +99,7 @@ func (t *traced) Acquire(ctx context.Context, req *client.AcquireRequest) (*clie
 	if isRecord { // it is meant to expire
 		return res, nil
 	}
-	t.begin(ctx, res.Lock, max(req.TTL, res.Remaining), names, trace.WithAttributes(token))
+	t.begin(ctx, res.Lock, max(callctx.OptionsOf(ctx).Report.TTL(req.TTL), res.Remaining), names, trace.WithAttributes(token))
 	t.extend(res.Lock, 0) // a repeat may tell a later end
 	return res, nil
 }

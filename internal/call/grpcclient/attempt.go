@@ -33,8 +33,11 @@ const (
 	leadTTLHeader = "raftlock-lead-ttl"
 )
 
-// overloadedHeader is that of package lockservice.
-const overloadedHeader = "raftlock-overloaded"
+// These are those of package lockservice.
+const (
+	overloadedHeader = "raftlock-overloaded"
+	fitTTLHeader     = "raftlock-fit-ttl"
+)
 
 // Answers about a grant from before a recovery carry recoveredTrailer.
 const recoveredTrailer = "raftlock-recovered"
@@ -103,6 +106,9 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	var header, trailer metadata.MD
 	proto.Reset(answer)
 	x.result = LockResult{}
+	if x.Op == retry.Acquire && callctx.OptionsOf(ctx).IsDefaultTTL(x.askedTTL) { // a stream needs none: it follows an answer
+		ctx = metadata.AppendToOutgoingContext(ctx, fitTTLHeader, "1")
+	}
 	err := x.send(ctx, sent, func(ctx context.Context, conn *grpc.ClientConn) error {
 		if conn == e.conns[laneUrgent] && places != nil {
 			select {

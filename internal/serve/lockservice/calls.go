@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/raftlock/raftlock/client"
@@ -31,6 +32,9 @@ func (s *Service) Acquire(ctx context.Context, req *pb.AcquireRequest) (*pb.Acqu
 	ttl, err := spanOf("ttl", req.GetTtl())
 	if err != nil {
 		return nil, err
+	}
+	if len(metadata.ValueFromIncomingContext(ctx, fitTTLHeader)) > 0 {
+		ttl = callctx.FitDefaultTTL(ttl, s.DefaultTTL())
 	}
 	ask := &client.AcquireRequest{
 		LockID: req.GetLockId(), ClientID: req.GetClientId(), TTL: ttl, Wait: req.GetWait(),

@@ -33,12 +33,14 @@ import (
 // a trailer because an interceptor of the host may have sent the headers already.
 //
 // Calls of this project's client carry ClusterHeader, too: the cluster that they are
-// for, "" if any will do.
+// for, "" if any will do. An Acquire with fitTTLHeader has a TTL that its user has not chosen. The member
+// lowers that to its DefaultTTL, which the client knows only after its first answer.
 const (
 	ClusterHeader = "raftlock-cluster"
 	LeaderHeader  = "raftlock-leader"
 	ttlHeader     = "raftlock-default-ttl"
 	leadTTLHeader = "raftlock-lead-ttl"
+	fitTTLHeader  = "raftlock-fit-ttl"
 
 	discoveryHeader  = "raftlock-discovery" // says that pb.Discovery is served
 	recoveredTrailer = "raftlock-recovered"

@@ -97,7 +97,7 @@ stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its my
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll a running service from the last release to this build, and back (Linux, PostgreSQL)
-	scripts/arbiter-rollout.sh 73c13c20
+	scripts/arbiter-rollout.sh a8afdbf4
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)

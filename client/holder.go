@@ -20,7 +20,7 @@ import (
 const (
 	// defaultTTL is what Hold asks for, and what a grant without a word about
 	// its end is taken to last.
-	defaultTTL = 30 * time.Second
+	defaultTTL = callctx.UsualTTL
 	// releaseLimit bounds a release that no caller's context bounds.
 	releaseLimit = 5 * time.Second
 )

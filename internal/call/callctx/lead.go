@@ -9,6 +9,8 @@ import (
 type Lead struct {
 	// ForJob makes Lead hold its lock as Do would, and leaves it to the job to log its own end.
 	ForJob bool
+	// ForElection is for LeaderTerms.TTLFor.
+	ForElection bool
 	// OnError takes the errors of the function instead of the log. It may be nil.
 	OnError func(error)
 }
@@ -34,6 +36,8 @@ const DefaultLeaderTTL = 10 * time.Second
 type LeaderTerms struct {
 	// TTL is the default for a leader. It is 0 while a client over the network has had no answer.
 	TTL time.Duration
+	// IsRaised: TTL only repeats a DefaultTTL that is above the usual one.
+	IsRaised bool
 	// Life is the ID of a file that proves the end of this process to its successor, or "".
 	// That successor releases the leads whose ClientID contains it.
 	Life string
@@ -46,6 +50,7 @@ type Leader struct {
 	OnTerms func(LeaderTerms)
 	// HasDefaultTTL lets the renewals follow the terms, which a first answer may have changed.
 	HasDefaultTTL bool
+	ForElection   bool // as in Lead
 }
 
 // Tell calls OnTerms, unless l or that is nil.

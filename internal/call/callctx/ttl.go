@@ -12,6 +12,22 @@ func FitDefaultTTL(ttl, limit time.Duration) time.Duration {
 	return min(ttl, limit)
 }
 
+// UsualTTL is the default of Limits.DefaultTTL, and the default TTL of client.Hold.
+const UsualTTL = 30 * time.Second
+
+// LeaderTermsOf returns the terms of a cluster with these limits.
+func LeaderTermsOf(leaderTTL, defaultTTL time.Duration) LeaderTerms {
+	return LeaderTerms{TTL: leaderTTL, IsRaised: leaderTTL == defaultTTL && defaultTTL > UsualTTL}
+}
+
+// TTLFor returns a leader's default TTL. Unlike client.Lead, an election does not follow a raised DefaultTTL.
+func (t LeaderTerms) TTLFor(election bool) time.Duration {
+	if election && t.IsRaised {
+		return DefaultLeaderTTL
+	}
+	return t.TTL
+}
+
 // IsDefaultTTL reports whether nobody has chosen the TTL of an Acquire: neither the user, nor a wrapper.
 func (o Options) IsDefaultTTL(ttl time.Duration) bool { return ttl != 0 && ttl == o.DefaultTTL }
 

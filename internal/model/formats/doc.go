@@ -122,6 +122,8 @@
 //   - addresses of the voters (pb/discovery.proto). Version marker: the header `raftlock-discovery: 1`.
 //     Compatible changes: Fields can be added, as in the other .proto files. A client requests the addresses
 //     only after it has seen that header. See TestDiscoveryKeepsTheContract.
+//   - a default TTL (internal/call/callctx/ttl.go). Version marker: the header `raftlock-fit-ttl: 1` on an Acquire.
+//     Compatible changes: A server may ignore it, because a client takes the end of its grant from the answer.
 //   - calls in a tunnel (internal/join/tunnel). Version marker: none. Compatible changes: These are gRPC calls,
 //     so fields can be added to their messages. The header raftlock-proxy keeps its four values.
 //     raftlock-proxy-view-bin has a version in its JSON. Relying on a new header needs a new protocol number.

@@ -36,7 +36,8 @@ func namesLoopback(host string) bool { return parse.IsLoopback((&url.URL{Host: h
 
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}
 
-// isProxied recognizes the defaults of common proxies. nginx adds no header, but speaks HTTP/1.0, which no browser does.
+// isProxied recognizes the defaults of many proxies. nginx adds no header. Before 1.29.7 it spoke HTTP/1.0, which no
+// browser does. Later versions speak HTTP/1.1, and nothing tells them from curl.
 func isProxied(r *http.Request) bool {
 	return !r.ProtoAtLeast(1, 1) || slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header[name] != nil })
 }

@@ -9,6 +9,9 @@
 // The old request is then interrupted, and the new one continues. Under a policy, that needs the
 // permissions "lock" and "look" for the prefix.
 //
-// A request is also interrupted if its lock is lost. But tusd has no fencing token: a server
-// that was frozen can still write what it had read.
+// A server that cannot renew a lock interrupts the request 5 s before the lock can pass on, because tusd
+// then saves what it has buffered. An outage of 2.5 s interrupts nothing. If a save can take longer than
+// 5 s, pass client.WithTTL with three times that, and keep tusd's AcquireLockTimeout above the TTL.
+//
+// tusd has no fencing token: a server that was frozen can still write what it had read.
 package tusdlock

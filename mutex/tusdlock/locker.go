@@ -17,7 +17,9 @@ import (
 
 const (
 	// defaultTTL is below tusd's AcquireLockTimeout of 20 s. So a request outwaits a dead server.
-	defaultTTL = 10 * time.Second
+	defaultTTL = 15 * time.Second
+	// longestSave is tusd's default GracefulRequestCompletionTimeout.
+	longestSave = 10 * time.Second
 	// longestID leaves half of a lock's name to the prefix.
 	longestID = 128
 )
@@ -34,10 +36,11 @@ type Locker struct {
 // New returns a [Locker]. The name of each lock is prefix followed by the upload ID. The prefix may
 // have up to 128 bytes. An ID is hashed if it is longer than 128 bytes or is not printable ASCII.
 //
-// New takes the options of [client.Hold], but the default TTL is 10 s. A crashed server blocks its
-// uploads for that long.
+// New takes the options of [client.Hold], but the default TTL is 15 s, or the cluster's
+// Limits.DefaultTTL if that is lower. A crashed server blocks its uploads for that long. A server that
+// cannot renew a lock has a third of the TTL, and at most 10 s, to save what it has received.
 func New(locks client.RaftLockClient, prefix string, opts ...client.HoldOption) *Locker {
-	return &Locker{locks, strings.Clone(prefix), slices.Concat([]client.HoldOption{client.WithTTL(defaultTTL)}, opts)}
+	return &Locker{locks, strings.Clone(prefix), slices.Concat([]client.HoldOption{client.WithDefaultTTL(defaultTTL)}, opts)}
 }
 
 // NewLock implements [handler.Locker]. It does not contact the cluster.
@@ -65,15 +68,31 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	}
 	l.held.Store(held)
 	go func() {
-		select {
-		case <-held.Wanted():
-		case <-held.Done():
-		}
-		if l.held.Load() == held { // it is wanted or lost, and not unlocked
+		awaitStop(held)
+		if l.held.Load() == held { // it is not unlocked
 			requestUnlock()
 		}
 	}()
 	return nil
+}
+
+// awaitStop returns when the lock is wanted, has ended, or is about to expire. tusd answers
+// requestUnlock by saving its buffer, and that write must not land behind one of the next holder.
+func awaitStop(held *client.Held) {
+	timeToSave := min(held.TTL()/3, longestSave)
+	for {
+		spare := time.Until(held.Lock().ExpiresAt) - timeToSave
+		if spare <= 0 {
+			return
+		}
+		select {
+		case <-held.Wanted():
+			return
+		case <-held.Done():
+			return
+		case <-time.After(spare):
+		}
+	}
 }
 
 func (l *lock) Unlock() error {

@@ -133,9 +133,73 @@ func TestLossInterruptsTheRequest(t *testing.T) {
 		lock, asked := locked(t, tusdlock.New(machine, "upload/"), "a")
 		machine.Cut()
 		<-asked
+		time.Sleep(10 * time.Second)
 		machine.Mend()
 		if err := lock.Unlock(); !errors.Is(err, client.ErrLockLost) {
 			t.Errorf("Unlock: %v", err)
+		}
+	})
+}
+
+func TestServerThatIsCutOffHasTimeToSave(t *testing.T) {
+	for want, opts := range map[time.Duration][]client.HoldOption{
+		5 * time.Second: nil, 2 * time.Second: {client.WithTTL(6 * time.Second)}, 10 * time.Second: {client.WithTTL(time.Minute)},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 3)
+			machine := c.Client()
+			first, asked := locked(t, tusdlock.New(machine, "upload/", opts...), "a")
+			time.Sleep(77 * time.Second)
+			machine.Cut()
+			<-asked
+			begun := time.Now()
+			second, _ := locked(t, tusdlock.New(c.Client(), "upload/"), "a")
+			if got := time.Since(begun); got < want || got > want+time.Second {
+				t.Errorf("the first server has %v to save, want %v", got, want)
+			}
+			machine.Mend()
+			_, _ = first.Unlock(), second.Unlock() // the first is lost
+		})
+	}
+}
+
+// 10 s is the TTL under a lowered DefaultTTL.
+func TestShortOutageInterruptsNothing(t *testing.T) {
+	for _, opts := range [][]client.HoldOption{nil, {client.WithTTL(10 * time.Second)}} {
+		synctest.Test(t, func(t *testing.T) {
+			machine := testcluster.New(t, 3).Client()
+			lock, asked := locked(t, tusdlock.New(machine, "upload/", opts...), "a")
+			for i := range 50 {
+				time.Sleep(10*time.Second + time.Duration(i)*110*time.Millisecond)
+				machine.Cut()
+				time.Sleep(2500 * time.Millisecond)
+				machine.Mend()
+			}
+			select {
+			case <-asked:
+				t.Errorf("with %d options, the request was interrupted", len(opts))
+			case <-time.After(time.Minute):
+			}
+			if err := lock.Unlock(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestLongWaitInterruptsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locker := tusdlock.New(testcluster.New(t, 3).Client(), "upload/")
+		first, _ := locked(t, locker, "a")
+		time.AfterFunc(19*time.Second, func() { _ = first.Unlock() })
+		second, asked := locked(t, locker, "a")
+		select {
+		case <-asked:
+			t.Error("the request was interrupted")
+		case <-time.After(time.Minute):
+		}
+		if err := second.Unlock(); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -3,7 +3,6 @@ package schedule
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -49,6 +48,9 @@ func translate(fields []string) (plain, warnings []string) {
 		return fields, nil
 	}
 	for place, text := range fields {
+		if place == dayOfWeek {
+			text = strings.TrimPrefix(text, bothDays)
+		}
 		items := strings.Split(text, ",")
 		for i, item := range items {
 			var warning string
@@ -57,11 +59,6 @@ func translate(fields []string) (plain, warnings []string) {
 			}
 		}
 		plain = append(plain, strings.Join(items, ","))
-	}
-	days := []string{fields[dayOfMonth], fields[dayOfWeek]}
-	isAny := func(day string) bool { return day == "*" || day == "?" || day == "*/1" }
-	if !slices.ContainsFunc(days, isAny) && (strings.HasPrefix(days[0], "*/") || strings.HasPrefix(days[1], "*/")) {
-		warnings = append(warnings, fmt.Sprintf("a day is due if it matches %q or %q, but Debian's cron needs both; for the first Sunday of a month, write SUN#1", days[0], days[1]))
 	}
 	return plain, warnings
 }
@@ -104,8 +101,6 @@ func (f field) translate(item string) (plain, warning string) {
 	}
 	if step > cycle {
 		warning = fmt.Sprintf("means only %d, because a step ends with its field; for a longer interval, use @every", first)
-	} else if f.place == dayOfWeek && !strings.Contains(span, "-") && first%7 != 0 && (7-first)%step == 0 {
-		warning = "includes Sunday, which robfig/cron leaves out; list the days instead"
 	}
 	return strings.Join(values, ","), warning
 }

@@ -24,8 +24,10 @@ func TestExpressionsAsPeopleWriteThem(t *testing.T) {
 		{"0 9 ? * 0-4", "0 9 * * SUN-THU", ""}, {"0 9 ? * FRI#3", "0 9 * * 5#3", ""}, {"0 9 ? * */2", "0 9 * * 0,2,4,6", ""}, {"0 0 9 1 * ?", "0 9 1 * *", ""},
 		{"0 0 9 * * 1-5", "0 9 * * MON-FRI", ""}, {"0 9 * * 1,5,", "0 9 * * MON,FRI", ""}, {"0 */90 * * * *", "0 * * * *", "@every"},
 		{"0 12 * ? *", "0 12 * * *", ""}, {"5 ? * * *", "5 * * * *", ""},
-		{"0 0 1-7 * */7", "0 0 1-7 * 0", "Debian"}, {"0 0 */10 * 1", "0 0 1,11,21,31 * 1", "Debian"},
-		{"0 8 * * 1/2", "0 8 * * 1,3,5,0", "Sunday"}, {"*/90 * * * *", "0 * * * *", "@every"},
+		{"0 8 1-7 * +SUN", "0 8 * * SUN#1", ""}, {"0 8 * * +1-5", "0 8 * * 1-5", ""}, {"0 0 1-31/10 * 1", "0 0 1,11,21,31 * 1", ""}, {"0 0 */10 * *", "0 0 1,11,21,31 * *", ""},
+		{"0 8 * * 2/2", "0 8 * * 2,4,6", ""}, {"0 8 * * 0/2", "0 8 * * 0,2,4,6", ""}, {"0 8 * * 1-7/2", "0 8 * * 1,3,5,0", ""}, {"0 8 * * 1/2,SUN", "0 8 * * 1,3,5,0", ""},
+		{"0 8 * * 1/2,6-7", "0 8 * * 1,3,5,6,0", ""}, {"0 8 * * 7/2", "0 8 * * 0", ""},
+		{"*/90 * * * *", "0 * * * *", "@every"},
 	} {
 		var opts []Option
 		if _, rest, _ := cutZone(unquote(c.text)); len(strings.Fields(rest)) == allFields {
@@ -50,6 +52,9 @@ func TestStepsKeepTheParsersMeaning(t *testing.T) {
 		first, last := f.low+random.IntN(f.high-f.low+1), f.low+random.IntN(f.high-f.low+1)
 		words[f.place-minute] = fmt.Sprintf("%s/%d", []string{"*", fmt.Sprint(first), fmt.Sprint(first, "-", last)}[random.IntN(3)], 1+random.IntN(f.high))
 		text := strings.Join(words, " ")
+		if findAmbiguity(append([]string{"0"}, words...)) != nil {
+			continue
+		}
 		if parsed, err := cron.ParseStandard(text); err == nil && (f.place != dayOfWeek || first <= last) {
 			bits := func(s *cron.SpecSchedule) [5]uint64 { return [...]uint64{s.Minute, s.Hour, s.Dom, s.Month, s.Dow} }
 			if bits(mustParse(t, text, "UTC").fields) != bits(parsed.(*cron.SpecSchedule)) {
@@ -70,8 +75,8 @@ func TestBadZoneOrNameIsRefused(t *testing.T) {
 func TestRunLogsTheWarnings(t *testing.T) {
 	inCluster(t, func(f *fixture) {
 		c := &loggingClient{RaftLockClient: f.Client()}
-		f.start(c, "0 0 1-7 * */7", nil)()
-		if log := c.log.String(); !strings.Contains(log, "SUN#1") {
+		f.start(c, "*/90 * * * *", nil)()
+		if log := c.log.String(); !strings.Contains(log, "use @every") {
 			f.Errorf("the log is %s", log)
 		}
 	})

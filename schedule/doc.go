@@ -23,7 +23,8 @@
 // # Expressions
 //
 // The five fields are minute, hour, day of month, month and day of week. If both day fields are
-// restricted, a day that matches either is due. Quotes around an expression are ignored.
+// restricted, a day that matches either is due, unless the day of week begins with +. Quotes around
+// an expression are ignored.
 //
 //	0 15 2 * * *           only with WithSeconds: of six fields, the first is the second
 //	0 9 * January Monday   names may be full or abbreviated
@@ -32,6 +33,7 @@
 //	0 9 15W * *            the weekday nearest to the 15th
 //	0 9 * * MON#1          the first Monday of the month
 //	0 9 * * FRI#L          the last Friday of the month; 5L is the same
+//	0 9 13 * +FRI          each Friday the 13th
 //	*/60 * * * *           hourly
 //	0 */24 * * *           daily
 //	@daily                 the start of that period; also @hourly, @weekly, @monthly and @yearly
@@ -42,6 +44,9 @@
 //	0 9 * * 1, 5           a space beside a comma
 //	0 2 * * * *            six fields without WithSeconds; the last may be a year, for which there is no field
 //	0 9 ? * 2-6            weekday numbers beside a ?, because Quartz counts Sunday as 1; write MON-FRI
+//	0 8 * * 1/2            a step that reaches day 7, which robfig/cron lacks; write MON,WED,FRI, and SUN if you mean it
+//	0 8 */2 * MON          */ in one of two restricted day fields, where Debian's cron needs both to match;
+//	                       write +MON for that, or 1-31/2 for days that match either
 //
 // See also [WithLocation] and [Warnings].
 //

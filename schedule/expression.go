@@ -51,14 +51,8 @@ func Next(expression string, after time.Time, n int, opts ...Option) ([]time.Tim
 	return times, nil
 }
 
-// Warnings explains the parts of a valid expression that other cron programs read differently,
-// or that people often misread. Run logs them. There are three:
-//
-//   - A step larger than its field, such as */90 for minutes, matches only minute 0. Use "@every 90m".
-//   - A weekday step that reaches 7, as in "0 8 * * 1/2", includes Sunday, which robfig/cron leaves
-//     out. List the days instead.
-//   - With two restricted day fields, one of them with */, as in "0 8 */2 * MON", a day that matches
-//     either field is due. Debian's cron requires both.
+// Warnings explains the parts of a valid expression that people often misread. Run logs them. A step
+// larger than its field, such as */90 for minutes, matches only minute 0. Use "@every 90m".
 func Warnings(expression string) []string {
 	for _, opts := range [][]Option{nil, {WithSeconds()}} {
 		if e, err := optionsOf(opts).parse(expression); err == nil {
@@ -79,6 +73,9 @@ func (o options) parse(text string) (e *expression, err error) {
 		err = fmt.Errorf("its time zone is %s, but the option says %s; give only one", zone, o.location)
 	default:
 		e, err = parseExpression(unquote(rest), cmp.Or(zone, o.location), o.seconds)
+	}
+	if a, ok := errors.AsType[*ambiguity](err); ok && zone != nil {
+		a.zone = "CRON_TZ=" + zone.String() + " "
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: expression %q: %w", client.ErrInvalidArgument, text, err)
@@ -115,8 +112,15 @@ func parseExpression(text string, location *time.Location, seconds bool) (*expre
 	if e.fields, _ = parsed.(*cron.SpecSchedule); e.fields == nil {
 		return nil, errors.New("it has no due times")
 	}
+	if a := findAmbiguity(words); a != nil {
+		a.seconds = seconds
+		return nil, a
+	}
+	if len(words) == allFields && strings.HasPrefix(words[dayOfWeek], bothDays) {
+		e.fields.DowOrDom = false
+	}
 	if e.next(time.Unix(0, 0)).IsZero() {
-		return nil, errors.New("the day of month does not exist in that month")
+		return nil, errors.New("the day of month does not exist in that month, or never has that day of week")
 	}
 	return e, nil
 }
@@ -125,7 +129,7 @@ func parseExpression(text string, location *time.Location, seconds bool) (*expre
 var rangeFromAny = regexp.MustCompile(`[*?]-`)
 
 // isEmptyList finds a field that the parser accepts, and that matches no time.
-func isEmptyList(field string) bool { return strings.Trim(field, ",") == "" }
+func isEmptyList(field string) bool { return strings.Trim(field, ","+bothDays) == "" }
 
 // nameField finds the field that has caused err, by parsing each one alone.
 func nameField(parser cron.Parser, words, plain []string, err error) error {

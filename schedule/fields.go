@@ -50,7 +50,7 @@ func hasYear(words []string) bool {
 var year = regexp.MustCompile(`\d{4}`)
 
 // weekdayNumber finds the numbers that stand for a day, and not for a step or a week of the month.
-var weekdayNumber = regexp.MustCompile(`(?:^|[,-])(\d+)`)
+var weekdayNumber = regexp.MustCompile(`(?:^|[+,-])(\d+)`)
 
 // mayCountAsQuartz reports whether the weekdays have numbers that are valid in Quartz, too, and mean the day before there.
 // Quartz needs a question mark as the day of month then, and has no day 0.

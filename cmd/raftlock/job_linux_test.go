@@ -46,7 +46,8 @@ func TestJobNextNeedsNoCluster(t *testing.T) {
 	if out := wantRun(t, 0, "JST", "job", "next", "0 9 * * Monday#1", "--time-zone", "Asia/Tokyo", "--count", "3"); strings.Count(out, "T09:00:00+09:00  Mon") != 3 {
 		t.Errorf("it prints\n%s", out)
 	}
-	wantRun(t, 0, "Debian", "job", "next", "0 0 1-7 * */7")
+	wantRun(t, 64, "0 0 1-7 * +SUN", "job", "next", "0 0 1-7 * */7")
+	wantRun(t, 0, "use @every", "job", "next", "*/90 * * * *")
 	wantRun(t, 64, "--seconds", "job", "next", "30 2 * * * *")
 	wantRun(t, 0, ":02:30Z", "job", "next", "30 2 * * * *", "--seconds")
 	wantRun(t, 64, "the hour", "job", "next", "0 25 * * *")

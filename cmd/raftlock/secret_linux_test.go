@@ -1,12 +1,35 @@
 package main
 
 import (
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 )
+
+func TestSecretMakesOnlyARegularFilePrivate(t *testing.T) {
+	t.Parallel()
+	file, pipe := filepath.Join(t.TempDir(), "lock.secret"), filepath.Join(t.TempDir(), "pipe")
+	noError(t, os.WriteFile(file, nil, 0o600))
+	noError(t, syscall.Mkfifo(pipe, 0o600))
+	for name, want := range map[string]os.FileMode{file: 0o600, pipe: 0o664} {
+		noError(t, os.Chmod(name, 0o664))
+		out, err := os.OpenFile(name, os.O_RDWR, 0)
+		noError(t, err)
+		defer out.Close()
+		code := run(t.Context(), []string{"secret"}, out, io.Discard)
+		info, err := out.Stat()
+		noError(t, err)
+		if isWritten := name == pipe || info.Size() > 0; code != 0 || !isWritten || info.Mode().Perm() != want {
+			t.Errorf("%s: exit code %d, %d bytes, mode %v; want %v", name, code, info.Size(), info.Mode(), want)
+		}
+	}
+}
 
 func TestSecretVariableIsUsedAndNotPassedOn(t *testing.T) {
 	t.Parallel()

@@ -86,16 +86,19 @@ export class Client {
   }
 
   /**
-   * Holds a lock while work runs.
+   * Holds a lock while work runs. The default TTL is 30 s, or the cluster's DefaultTTL if that is lower.
    * @template T
    * @param {string} lock
    * @param {{ttlMs?: number, waitMs?: number, metadata?: Record<string, string>}} options
    * @param {(held: Held) => Promise<T>} work
    * @returns {Promise<T>}
    */
-  async withLock(lock, { ttlMs = 30_000, waitMs = 60_000, metadata }, work) {
-    const ask = { lock, ttl: `${ttlMs}ms`, wait: waitMs ? `${waitMs}ms` : undefined, metadata };
-    let { lease, token, deadline } = await this.#call("acquire", ask, now() + waitMs + OUTAGE, ATTEMPT);
+  async withLock(lock, { ttlMs: chosen, waitMs = 60_000, metadata }, work) {
+    const ttl = chosen === undefined ? undefined : `${chosen}ms`;
+    const ask = { lock, ttl, wait: waitMs ? `${waitMs}ms` : undefined, metadata };
+    const grant = await this.#call("acquire", ask, now() + waitMs + OUTAGE, ATTEMPT);
+    const ttlMs = chosen ?? grant.ttl_ms ?? 30_000;
+    let { lease, token, deadline } = grant;
     const ended = new AbortController();
     const { signal } = ended;
     const lose = () => ended.abort(new LockError("the lock is lost", 410));
@@ -132,7 +135,7 @@ export class Client {
    * @param {Body} body
    * @param {number} until
    * @param {number} timeout of one attempt
-   * @returns {Promise<{lease: string, token: string, deadline: number}>}
+   * @returns {Promise<{lease: string, token: string, ttl_ms?: number, deadline: number}>}
    */
   async #call(verb, body, until, timeout) {
     const key = randomUUID();
@@ -186,7 +189,7 @@ export class Client {
       if (!alive) await this.#send(`${url}/v1/`, { signal: AbortSignal.timeout(patience) }, undefined, onAlive);
       if (!alive) late.abort();
     }, patience / 4);
-    const headers = { "Content-Type": "application/json", "Idempotency-Key": key };
+    const headers = { "Content-Type": "application/json", "Idempotency-Key": key, "Raftlock-Fit-TTL": "1" };
     const options = { method: "POST", headers, signal: late.signal };
     const result = await this.#send(`${url}/v1/${verb}`, options, body, onAlive);
     clearTimeout(ping);

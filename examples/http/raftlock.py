@@ -173,22 +173,32 @@ class Client:
     def lock(
         self,
         name: str,
-        ttl: float = 30,
+        ttl: float | None = None,
         wait: float = 60,
         metadata: Mapping[str, str] | None = None,
     ) -> Lock:
-        """Hold a lock during a with or async with block. Times are in seconds."""
+        """Hold a lock during a with or async with block. Times are in seconds.
+
+        The default ttl is 30, or the cluster's DefaultTTL if that is lower.
+        """
         return Lock(self._hold(name, ttl, wait, metadata))
 
     @contextmanager
     def _hold(
-        self, name: str, ttl: float, wait: float, metadata: Mapping[str, str] | None
+        self,
+        name: str,
+        ttl: float | None,
+        wait: float,
+        metadata: Mapping[str, str] | None,
     ) -> Iterator[Held]:
-        ask = {"lock": name, "ttl": f"{ttl:f}s", "metadata": dict(metadata or {})}
+        ask = {"lock": name, "metadata": dict(metadata or {})}
+        if ttl is not None:
+            ask["ttl"] = f"{ttl:f}s"
         if wait != 0:
             ask["wait"] = f"{wait:f}s"
         grant, deadline = self._call("acquire", ask, _now() + wait + OUTAGE, ATTEMPT)
         lease, done = {"lease": grant["lease"]}, threading.Event()
+        ttl = ttl or float(grant.get("ttl_ms", 30_000)) / 1000
         try:
             if deadline - _now() < ttl / 2:  # a retry may find an old grant
                 _, deadline = self._call("renew", lease, _now() + ttl, ttl / 5)
@@ -260,7 +270,11 @@ class Client:
         patience: float,
     ) -> tuple[int, Any]:
         path = f"{self._urls[member].path}/v1/{verb}"
-        headers = {"Content-Type": "application/json", "Idempotency-Key": key}
+        headers = {
+            "Content-Type": "application/json",
+            "Idempotency-Key": key,
+            "Raftlock-Fit-TTL": "1",
+        }
         with closing(self._connection(member, min(timeout, patience))) as conn:
             conn.connect()
             conn.sock.settimeout(timeout)

@@ -60,7 +60,7 @@ type cluster struct {
 	locks   client.Client
 }
 
-func serve(t *testing.T, program string, size int) (c cluster) {
+func serve(t *testing.T, program string, size int, flags ...string) (c cluster) {
 	var peers []string
 	for i := range size {
 		peers = append(peers, fmt.Sprintf("%d=%s", i, testport.Reserve(t)))
@@ -70,7 +70,7 @@ func serve(t *testing.T, program string, size int) (c cluster) {
 	for i := range size {
 		api, grpc := testport.Reserve(t), testport.Reserve(t)
 		c.urls, cfg.Endpoints = append(c.urls, "http://"+api), append(cfg.Endpoints, grpc)
-		c.members = append(c.members, start(t, []string{program, "serve"}, "--name", strconv.Itoa(i), "--data-dir", t.TempDir(),
+		c.members = append(c.members, start(t, append([]string{program, "serve"}, flags...), "--name", strconv.Itoa(i), "--data-dir", t.TempDir(),
 			"--initial-cluster", strings.Join(peers, ","), fmt.Sprint("--standalone=", size == 1), "--listen-client", grpc, "--listen-api", api))
 	}
 	for _, member := range c.members {
@@ -141,6 +141,12 @@ func TestLongExamples(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	t.Run("no increment is lost with the leader", func(t *testing.T) { countDuringFailover(t, serve(t, program, 3)) })
+	t.Run("a lower DefaultTTL", func(t *testing.T) {
+		c := serve(t, program, 1, "--default-ttl=5s", "--max-ttl=5s") // so it refuses a TTL of 30 s
+		for _, taker := range takers {
+			start(t, taker, "", "", c.urls[0]).await(t, "granted")
+		}
+	})
 	t.Run("curl", func(t *testing.T) {
 		script := start(t, []string{"sh", "curl.sh"}, serve(t, program, 1).urls...)
 		for _, answer := range []string{`"lock":"report"`, "valid_for_ms", "{}"} {

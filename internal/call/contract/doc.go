@@ -148,6 +148,8 @@
 //     TestLeadAfterALoss, TestLeadWhoseWorkReturnsAtTheLoss, TestLeadWhoseWorkIgnoresItsContext.
 //   - When ctx ends, Lead keeps the lock until fn has returned. Then it returns. Tests:
 //     TestLeadEndsWithItsContextWhileItWaits, TestLeadReleasesAfterItsWork.
+//   - Any other default TTL is at most its cluster's Limits.DefaultTTL. Tests: TestDefaultTTLsFollowALowerSetting,
+//     TestFirstCallOfARemoteClientFollowsALowerDefaultTTL, TestDefaultTTLsDoNotFollowARaisedSetting.
 //   - Without WithTTL, Lead has its cluster's Limits.LeaderTTL. It renews five times per TTL. Tests:
 //     TestLeadersTTLFitsItsCluster.
 //   - Lead retries an unreachable cluster, with a backoff of up to 5 s. It returns if the client is closed.

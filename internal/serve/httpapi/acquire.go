@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
@@ -23,6 +24,7 @@ type grant struct {
 	Lease string `json:"lease"`
 	Token int64  `json:"token,string"`
 	Floor int64  `json:"floor,string"`
+	TTL   int64  `json:"ttl_ms"`
 	validity
 }
 
@@ -48,7 +50,7 @@ func (q *request) acquireAdmitted(ask *client.AcquireRequest) *problem {
 	}
 	// Listings show the ClientID, so it must not give the key away.
 	sum := sha256.Sum256([]byte(ask.RequestID + q.call.Name()))
-	ask.ClientID, ask.TTL = clientPrefix+hex.EncodeToString(sum[:8]), cmp.Or(ask.TTL, q.Service.DefaultTTL())
+	ask.ClientID, ask.TTL = clientPrefix+hex.EncodeToString(sum[:8]), cmp.Or(ask.TTL, q.defaultTTL())
 	// Nobody can come back for a request without a key. So it is withdrawn unless it is answered with a grant.
 	unkeyed := &withdrawal.Request{Lock: ask.LockID, ID: ask.RequestID}
 	defer unkeyed.Abandon()
@@ -80,7 +82,16 @@ func (q *request) acquireAdmitted(ask *client.AcquireRequest) *problem {
 	}
 	unkeyed.Deliver()
 	held.Token = result.Lock.Version
-	return q.answer(encode(grant{held.String(), held.Token, result.Lock.Floor, q.validityOf(result.Lock)}))
+	return q.answer(encode(grant{held.String(), held.Token, result.Lock.Floor, held.TTL.Milliseconds(), q.validityOf(result.Lock)}))
+}
+
+// defaultTTL is that of client.Do for a client that asks for it. That is a header, because an older member would
+// reject an unknown field.
+func (q *request) defaultTTL() time.Duration {
+	if q.r.Header.Get("Raftlock-Fit-TTL") == "1" {
+		return callctx.FitDefaultTTL(callctx.UsualTTL, q.Service.DefaultTTL())
+	}
+	return q.Service.DefaultTTL()
 }
 
 var randomUUID = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-[47][0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`)

@@ -7,7 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 const try, wait = `{"lock": "a"}`, `{"lock": "a", "wait": "1m"}`
@@ -21,6 +23,23 @@ func TestRequestsExcludeEachOther(t *testing.T) {
 			a.equal("unknown", refused["outcome_unknown"], false)
 		}
 	})
+}
+
+func TestFittedTTLFollowsOnlyALowerSetting(t *testing.T) {
+	for setting, fitted := range map[time.Duration]time.Duration{10 * time.Second: 10 * time.Second, time.Hour: 30 * time.Second} {
+		inCluster(t, func(a *api) {
+			check := func(want time.Duration, body string, headers ...string) {
+				grant := a.want(200, 0, "acquire", body, headers...)
+				a.equal("ttl_ms", grant["ttl_ms"], float64(want.Milliseconds()))
+				if valid := time.Duration(grant["valid_for_ms"].(float64)) * time.Millisecond; valid > want || valid < want*9/10 {
+					a.Errorf("%s is valid for %v, want almost %v", body, valid, want)
+				}
+			}
+			check(fitted, `{"lock": "fitted"}`, "Raftlock-Fit-TTL", "1")
+			check(time.Minute, `{"lock": "chosen", "ttl": "1m"}`, "Raftlock-Fit-TTL", "1")
+			check(setting, `{"lock": "plain"}`)
+		}, testcluster.WithLimits(raftlock.Limits{DefaultTTL: setting}))
+	}
 }
 
 func TestKeyFindsItsGrantAtAnyMember(t *testing.T) {

@@ -36,9 +36,9 @@ type api struct {
 }
 
 // inCluster lets each caller do everything with locks, except for eve.
-func inCluster(t *testing.T, test func(*api)) {
+func inCluster(t *testing.T, test func(*api), opts ...testcluster.Option) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &api{T: t, cluster: testcluster.New(t, 3), spec: closedSpec(t)}
+		a := &api{T: t, cluster: testcluster.New(t, 3, opts...), spec: closedSpec(t)}
 		gate := guard.NewGate(func(_ context.Context, call access.Call) (access.Rights, error) {
 			if call.From == "eve" {
 				return access.Rights{Identity: "eve", Limits: access.Limits{CallsPerSecond: 1}}, nil

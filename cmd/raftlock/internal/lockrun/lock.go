@@ -23,6 +23,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
@@ -50,6 +51,7 @@ type Lock struct {
 	command  []string
 	due      string // RAFTLOCK_DUE, under cron
 	ttl      time.Duration
+	fitsTTL  bool // ttl and grace are defaults, which follow a lower DefaultTTL of the cluster
 	wait     time.Duration
 	try      bool
 	priority int32
@@ -97,7 +99,7 @@ func (l *Lock) registerFlags(cmd *cobra.Command) {
 func (l *Lock) registerHoldFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVar(&l.and, "and", nil, "also hold the lock `name`, acquiring all locks or none; repeatable")
-	f.DurationVar(&l.ttl, "ttl", 30*time.Second, "time until the lock expires if it is not renewed; at least 1s; raftlock renews it at least three times per TTL")
+	f.DurationVar(&l.ttl, "ttl", callctx.UsualTTL, "time until the lock expires if it is not renewed; at least 1s; raftlock renews it at least three times per TTL; without this flag and --kill-after, it is at most the cluster's --default-ttl")
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher priority get the lock first")
 	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; repeatable")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: host name, process ID and a random suffix")
@@ -141,13 +143,17 @@ func (l *Lock) check(cmd *cobra.Command) error {
 	case l.grace > l.ttl/3:
 		return exit.Misuse("--kill-after %v is more than a third of --ttl %v: lower --kill-after or raise --ttl", l.grace, l.ttl)
 	case !changed("kill-after"):
-		l.grace = min(usualGrace, l.ttl/6)
+		l.grace, l.fitsTTL = defaultGrace(l.ttl), !changed("ttl")
 	}
 	return l.share.check(cmd)
 }
 
-// guard lies between SIGKILL and the end.
-func (l *Lock) guard() time.Duration { return min(l.ttl/20, time.Second) }
+func defaultGrace(ttl time.Duration) time.Duration { return min(usualGrace, ttl/6) }
+
+// guardOf lies between SIGKILL and the end.
+func guardOf(ttl time.Duration) time.Duration { return min(ttl/20, time.Second) }
+
+func (l *Lock) guard() time.Duration { return guardOf(l.ttl) }
 
 // releaseTime is how long the exit waits for a release.
 func (l *Lock) releaseTime() time.Duration { return min(l.ttl, 5*time.Second) }
@@ -306,11 +312,15 @@ func (l *Lock) warn(format string, args ...any) {
 }
 
 func (l *Lock) spec(path string, held holding, w *witness, terms, signals, children, resizes <-chan os.Signal) supervise.Spec {
+	grace, guard := l.grace, l.guard()
+	if ttl := w.loweredTTL(); ttl != 0 {
+		grace, guard = defaultGrace(ttl), guardOf(ttl)
+	}
 	return supervise.Spec{
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
-		Grace: l.grace, Guard: l.guard(), Linger: l.linger, Adopt: true,
+		Grace: grace, Guard: guard, Linger: l.linger, Adopt: true,
 		Terms: terms, Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes,
 		PauseGC: pauseGC, Notice: l.notice,
 	}

@@ -186,7 +186,10 @@ func (l *Lock) interrupted(sig os.Signal, s *invocation) error {
 }
 
 func (l *Lock) options() []client.HoldOption {
-	opts := []client.HoldOption{client.WithTTL(l.ttl), client.WithPriority(l.priority), client.WithMetadata(l.metadata), client.And(l.and...)}
+	opts := []client.HoldOption{client.WithPriority(l.priority), client.WithMetadata(l.metadata), client.And(l.and...)}
+	if !l.fitsTTL {
+		opts = append(opts, client.WithTTL(l.ttl))
+	}
 	switch {
 	case l.try:
 		opts = append(opts, client.NoWait())

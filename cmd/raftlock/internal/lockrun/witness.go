@@ -1,17 +1,20 @@
 package lockrun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/poll"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // witness is a client that notes, in the time that all processes of the machine
@@ -21,6 +24,7 @@ type witness struct {
 	client.Client
 	ttl     time.Duration
 	reserve time.Duration // the watchdog sends SIGTERM this long before an end; set before the first call
+	granted atomic.Int64  // the default TTL of the last grant, or 0
 
 	mu     sync.Mutex
 	locks  map[string]supervise.Instant     // the end of each; 0 until it is granted
@@ -70,6 +74,9 @@ func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*cli
 	ends := w.clock()
 	res, err := w.Client.Acquire(ctx, req)
 	if err == nil && res.Acquired && res.Lock != nil {
+		if opts := callctx.OptionsOf(ctx); opts.IsDefaultTTL(req.TTL) {
+			w.granted.Store(int64(opts.Report.TTL(req.TTL)))
+		}
 		w.note(req.LockID, ends(res.Lock))
 		w.shorten(req.LockID, res.Lock)
 		w.mu.Lock()
@@ -159,9 +166,21 @@ func (w *witness) releaseAll(ctx context.Context) {
 // shorten lets a grant end, for the hold, when the watchdog would end the command. So the hold
 // renews in time for the watchdog, and starts no command under a grant that is nearly over.
 func (w *witness) shorten(name string, lock *client.Lock) {
-	if w.has(name) {
-		lock.ExpiresAt = lock.ExpiresAt.Add(-w.reserve)
+	reserve := w.reserve
+	if ttl := w.loweredTTL(); ttl != 0 {
+		reserve = defaultGrace(ttl) + guardOf(ttl)
 	}
+	if w.has(name) {
+		lock.ExpiresAt = lock.ExpiresAt.Add(-reserve)
+	}
+}
+
+// loweredTTL is the TTL of the last grant if the cluster has lowered the default, and otherwise 0.
+func (w *witness) loweredTTL() time.Duration {
+	if ttl := time.Duration(w.granted.Load()); ttl < w.ttl {
+		return ttl
+	}
+	return 0
 }
 
 // grantIsOver reports whether a renewal or a release was refused because its grant is over.
@@ -204,7 +223,7 @@ func (w *witness) whyNotRenewed() string {
 func (w *witness) clock() (ends func(*client.Lock) supervise.Instant) {
 	shared, own := supervise.Now(), time.Now()
 	return func(lock *client.Lock) supervise.Instant {
-		return shared.Add(lock.ExpiresAt.Sub(own)).Add(-margin(w.ttl))
+		return shared.Add(lock.ExpiresAt.Sub(own)).Add(-margin(cmp.Or(w.loweredTTL(), w.ttl)))
 	}
 }
 

@@ -12,9 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // A grant that was confirmed by a renewal lasts as that says: what the machine
@@ -242,6 +244,38 @@ func TestSlowRenewalsDoNotPutOffTheCommand(t *testing.T) {
 		}
 		_ = held.Release(t.Context())
 	})
+}
+
+func TestDefaultsOfTheCommandFollowALowerDefaultTTL(t *testing.T) {
+	const lower = 3 * time.Second
+	for flag, want := range map[string]struct{ ttl, grace time.Duration }{
+		"--priority=0":    {lower, lower / 6},
+		"--ttl=30s":       {30 * time.Second, usualGrace},
+		"--kill-after=8s": {30 * time.Second, 8 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultTTL: lower}))
+			l, cmd := &Lock{name: "a"}, &cobra.Command{}
+			l.Register(cmd)
+			cmd.SetContext(t.Context())
+			if err := errors.Join(cmd.ParseFlags([]string{flag}), l.check(cmd)); err != nil {
+				t.Fatal(err)
+			}
+			s := &invocation{cmd: cmd, witness: newWitness(c.Dial(c.ClientConfig()), l.ttl, l.name)}
+			var held *client.Held
+			if err := l.acquire(s, func(ctx context.Context) (err error) {
+				held, err = client.Hold(ctx, s.witness, l.name, l.options()...)
+				return err
+			}); err != nil {
+				t.Fatal(err)
+			}
+			defer held.Release(t.Context())
+			spec := l.spec("", held, s.witness, nil, nil, nil, nil)
+			if time.Sleep(time.Minute); held.TTL() != want.ttl || spec.Grace != want.grace || held.Err() != nil {
+				t.Errorf("%s: the TTL is %v, and the time to stop %v; %v", flag, held.TTL(), spec.Grace, held.Err())
+			}
+		})
+	}
 }
 
 // requireRenewedInTime holds the lock for one TTL. left must stay above what the watchdog needs.

@@ -44,6 +44,8 @@ func (d deploymentHooks) SkewInstance(name string, by time.Duration) {
 	d.named(name).skew.Store(int64(by))
 }
 
+func (d deploymentHooks) BeginDrain(name string) { d.ending.Go(d.named(name).core.Drain) }
+
 func (d deploymentHooks) DiskOf(name string) *clusterhooks.Disk { return &d.named(name).disk.Disk }
 
 func (d deploymentHooks) named(name string) *Instance {

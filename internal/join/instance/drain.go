@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/contacts"
 )
 
@@ -16,6 +17,10 @@ type drain struct {
 	until time.Time
 	// hasBegun: Drain has said that the host is shutting down. hasEnded: AwaitDrains was called.
 	hasBegun, hasEnded bool
+	// staysAsLastVoter: Leave has returned without a successor. One may still come while any host drains.
+	staysAsLastVoter bool
+	// closesAlone: the last voter is about to end, so it must add no member.
+	closesAlone bool
 }
 
 func (d drain) goesOn() bool { return !d.hasEnded && (d.hasBegun || time.Now().Before(d.until)) }
@@ -27,7 +32,7 @@ func (in *Instance) Drain() {
 }
 
 // AwaitDrains says that the host needs no more locks. If this is the last voter, it then serves until the
-// drains of the other instances have ended, too. Call Leave first.
+// drains of the other instances have ended, too, and completes a handover that has begun since Leave. Call Leave first.
 func (in *Instance) AwaitDrains() {
 	in.update(func(k *knowledge) { k.drain.hasEnded = true })
 	k := in.currentState()
@@ -39,13 +44,45 @@ func (in *Instance) AwaitDrains() {
 	if in.servesDrains() {
 		in.log.Info("serving as the last voter until the other instances have finished their work")
 	}
-	for in.servesDrains() && in.life.Ctx.Err() == nil {
+	for handoverEnds := time.Now().Add(in.cfg.LeaveTimeout); in.life.Ctx.Err() == nil; {
+		switch {
+		case in.servesDrains():
+			in.stayAsLastVoter()
+			handoverEnds = time.Now().Add(in.cfg.LeaveTimeout)
+		case !in.currentState().drain.staysAsLastVoter, !in.hasSeat(), in.closeAlone():
+			return
+		case time.Now().After(handoverEnds):
+			in.logKeptSeat()
+			return
+		}
 		_ = in.life.Pause(in.life.Ctx, in.interval/2) // its error is the loop's condition
 	}
 }
 
+// stayAsLastVoter does nothing on a persistent disk, whose vote returns with the next start.
+func (in *Instance) stayAsLastVoter() {
+	in.update(func(k *knowledge) { k.drain.staysAsLastVoter = in.cfg.Ephemeral })
+}
+
+// closeAlone reports whether the last voter may end now. If so, it begins no more handover, because that
+// would leave a newcomer with a vote, but without a quorum.
+func (in *Instance) closeAlone() (closes bool) {
+	if time.Since(in.leftAt) < in.cfg.LeaveTimeout && !in.mayCloseAlone() {
+		return false
+	}
+	in.update(func(k *knowledge) {
+		addsMember := in.hasLeader(k) && k.view.Next.Action == autopilot.Add
+		closes = len(k.view.Seats) == 1 && !addsMember
+		k.drain.closesAlone = closes
+	})
+	return closes
+}
+
 func (in *Instance) servesDrains() bool {
+	return in.isLastVoter() && slices.ContainsFunc(in.contacts(), func(c contacts.Contact) bool { return c.Drains })
+}
+
+func (in *Instance) isLastVoter() bool {
 	k := in.currentState()
-	isLastVoter := k.seat != nil && k.view.Voters() == 1 && in.report(&k).Voter
-	return isLastVoter && slices.ContainsFunc(in.contacts(), func(c contacts.Contact) bool { return c.Drains })
+	return k.seat != nil && k.view.Voters() == 1 && in.report(&k).Voter
 }

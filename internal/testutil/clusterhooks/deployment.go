@@ -26,6 +26,8 @@ type DeploymentHooks interface {
 	// UseMarkFiles puts the instances that start from now on on machines instead of pods. They keep a late mark
 	// on their disks, and RestartEmpty is a reboot, which keeps only that.
 	UseMarkFiles()
+	// BeginDrain tells a running instance of a shutdown, as embed.Run does when its context ends. Stop must follow.
+	BeginDrain(name string)
 	// DiskOf returns the disk of a running instance. Read or change it only after the instance has ended.
 	DiskOf(name string) *Disk
 }

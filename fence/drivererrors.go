@@ -14,6 +14,9 @@ func isTransient(err error) bool { return errors.Is(err, driver.ErrBadConn) || i
 // isReset reports whether an open connection has broken. Unlike after driver.ErrBadConn, database/sql
 // does not try another one then, because the statement may have run.
 func isReset(err error) bool {
+	if err != nil && hasText(err, "invalid connection") { // MySQL's driver only logs the cause
+		return true
+	}
 	failed, ok := errors.AsType[*net.OpError](err)
 	return ok && failed.Op != "dial" && !failed.Timeout()
 }

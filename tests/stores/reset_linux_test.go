@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/raftlock/raftlock/fence"
@@ -21,12 +22,20 @@ func TestTxGetsPastConnectionsThatAreReset(t *testing.T) {
 	must(t, err)
 	socket := fmt.Sprintf("%s/.s.PGSQL.%d", server.Host, server.Port)
 
-	for _, driver := range []string{"postgres", "pgx"} {
+	for _, driver := range []string{"postgres", "pgx", "mysql"} {
 		t.Run(driver, func(t *testing.T) {
-			database{dialect: fence.PostgreSQL, driver: driver, source: source}.inBothModes(t, func(t *testing.T, d database) {
+			d := database{dialect: fence.PostgreSQL, driver: driver, source: source}
+			socket, proxied, broken := socket, source+" host=127.0.0.1 port=%d", "connection reset"
+			if driver == "mysql" {
+				d.dialect, d.source = fence.MySQL, startMariaDB(t)
+				config, err := mysql.ParseDSN(d.source)
+				must(t, err)
+				socket, proxied, broken = config.Addr, "root@tcp(127.0.0.1:%d)/shop", "invalid connection"
+			}
+			d.inBothModes(t, func(t *testing.T, d database) {
 				s := d.open(t)
 				port, forget := startForgetfulProxy(t, socket)
-				pool := connect(t, driver, fmt.Sprintf("%s host=127.0.0.1 port=%d", s.source, port))
+				pool := connect(t, driver, fmt.Sprintf(proxied, port))
 				db := s.newDB(pool)
 				for token := range int64(2) { // only the first call checks the schema
 					s.fill(pool)
@@ -40,7 +49,7 @@ func TestTxGetsPastConnectionsThatAreReset(t *testing.T) {
 					calls++
 					forget()
 					return order(1)(tx)
-				}), "connection reset")
+				}), broken)
 				if calls != 1 {
 					t.Errorf("a reset during the work made it run %d times", calls)
 				}

@@ -207,6 +207,9 @@ func (s *sqlStore) statements(ctx context.Context, conn *connection) (*statement
 	if dialect == 0 {
 		dialect, err = detectDialect(ctx, conn)
 	}
+	if err == nil {
+		err = checkServer(ctx, conn, dialect)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -30,24 +30,45 @@ var (
 type call struct {
 	*DB
 	name  string
+	names []string // name and all others to check; sorted, to prevent deadlocks
 	token int64
 	due   *time.Time // nil except for Once
 	aside int64      // the due time of the run's row while the work runs
 
-	service    string // see grantinfo.Grant
+	grant      grantinfo.Grant
+	service    string // of the grant
 	hasNotRead bool   // no statement has looked at the name's service before share
 }
 
-// names returns all names of the call. The order is fixed, to prevent deadlocks.
-func (c call) names() []string {
-	names := append([]string{c.name}, c.and...)
+// newCall checks all locks of the token's hold if the caller names one of them. Other names stand for
+// something else, such as a row that a leader writes.
+func (d *DB) newCall(ctx context.Context, name string, token int64, due *time.Time) call {
+	grant := grantinfo.Of(ctx, token)
+	names := sortedSet(append([]string{name}, d.and...))
+	isNamed := func(lock string) bool {
+		_, found := slices.BinarySearch(names, lock)
+		return found
+	}
+	if len(grant.Locks) > 1 && slices.ContainsFunc(grant.Locks, isNamed) {
+		// No holder can have stored a token under an invalid name.
+		locks := slices.DeleteFunc(slices.Clone(grant.Locks), func(lock string) bool { return !isValidName(lock) })
+		names = sortedSet(append(names, locks...))
+	}
+	return call{DB: d, name: name, names: names, token: token, due: due, grant: grant, service: grant.Service}
+}
+
+func sortedSet(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
 
+func isValidName(name string) bool {
+	return name != "" && len(name) <= maxName && utf8.ValidString(name) && !strings.ContainsRune(name, 0)
+}
+
 // eachName calls step with a call for each name, until one fails.
 func (c call) eachName(step func(call) error) error {
-	for _, c.name = range c.names() {
+	for _, c.name = range c.names {
 		if err := step(c); err != nil {
 			return err
 		}
@@ -63,7 +84,7 @@ func (c call) validate() error {
 		return invalidToken(fmt.Sprint(c.token))
 	case len(c.name) > maxName:
 		return fmt.Errorf("fence: name %.32q… is too long: it has %d bytes, want at most %d", c.name, len(c.name), maxName)
-	case c.name == "" || !utf8.ValidString(c.name) || strings.ContainsRune(c.name, 0):
+	case !isValidName(c.name):
 		return fmt.Errorf("fence: invalid name %q: want 1 to %d bytes of UTF-8 without NUL", c.name, maxName)
 	case c.due != nil && (c.due.Unix() < 0 || c.due.After(time.Unix(0, math.MaxInt64))):
 		return fmt.Errorf("fence: invalid due time %v: want one between 1970 and 2262", *c.due)
@@ -79,8 +100,6 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		return false, errors.New("fence: the function is nil")
 	}
 	c.aside = -2 - rand.Int64N(math.MaxInt64) // random, because an early commit leaves its row behind
-	grant := grantinfo.Of(ctx, c.token)
-	c.service = grant.Service
 	var tx *transaction
 	passes := func(err error) bool {
 		needsAnotherAttempt := err == errTokenGone || err == errScriptRefused || isTransient(err)
@@ -93,11 +112,11 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 		return err
 	}
 	err = retry(ctx, passes, func() error { return pastResets(c.pool, attempt) })
-	runs := c.runLogFor(grant)
+	runs := c.runLogFor(c.grant)
 	switch {
 	case err == errRepeat:
 		if runs.add(c) {
-			return false, c.secondCall(grant)
+			return false, c.secondCall(c.grant)
 		}
 		return false, nil
 	case isRefusal(err):
@@ -135,10 +154,16 @@ func pastResets(pool *sql.DB, attempt func() error) error {
 
 // open returns a transaction during which the stored token is c.token.
 func (c call) open(ctx context.Context) (*transaction, error) {
-	if tx, err := c.openUnopposed(ctx); err != errBusy {
+	tx, err := c.openUnopposed(ctx)
+	switch {
+	case err != errBusy:
 		return tx, err
+	case c.hasManyNames():
+		err = c.storeBatches(ctx)
+	default:
+		err = c.eachName(func(c call) error { return c.storeToken(ctx) })
 	}
-	if err := c.eachName(func(c call) error { return c.storeToken(ctx) }); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return c.begin(ctx, c.isolation, func(tx *transaction) error { return c.admit(ctx, tx) })
@@ -153,12 +178,17 @@ func (c call) storeToken(ctx context.Context) error {
 	if stored, err := c.check(c.peek(ctx, q.text, q.args...)); err != nil || stored {
 		return err
 	}
+	return c.commitToken(ctx, c.name, func(tx *transaction, block bool) error { return c.raise(askOn(ctx, tx), block) })
+}
+
+// commitToken calls raise in a transaction of its own, when it is this caller's turn among the waiters for name.
+func (c call) commitToken(ctx context.Context, name string, raise func(tx *transaction, block bool) error) error {
 	level := sql.LevelReadCommitted
 	if c.dialect == SQLite {
 		level = sql.LevelDefault // its only one
 	}
-	return c.waiters.do(ctx, c.name, c.pool.Stats().MaxOpenConnections, func(block bool) error {
-		tx, err := c.begin(ctx, level, func(tx *transaction) error { return c.raise(askOn(ctx, tx), block) })
+	return c.waiters.do(ctx, name, c.pool.Stats().MaxOpenConnections, func(block bool) error {
+		tx, err := c.begin(ctx, level, func(tx *transaction) error { return raise(tx, block) })
 		if err != nil {
 			return err
 		}
@@ -216,7 +246,7 @@ func (c call) verify(ask asker) error {
 
 // admit prepares the transaction for the work.
 func (c call) admit(ctx context.Context, tx *transaction) error {
-	if c.dialect == PostgreSQL {
+	if c.dialect == PostgreSQL && !c.hasManyNames() {
 		if admitted, err := c.admitPostgres(ctx, tx); err != nil || admitted {
 			return err
 		}
@@ -229,8 +259,12 @@ func (c call) admit(ctx context.Context, tx *transaction) error {
 	return err
 }
 
-func (c call) holdAndClaim(ctx context.Context, tx *transaction) error {
-	err := c.eachName(func(c call) error { return c.hold(askOn(ctx, tx), tx.session) })
+func (c call) holdAndClaim(ctx context.Context, tx *transaction) (err error) {
+	if c.hasManyNames() {
+		err = c.holdBatches(executorOn(ctx, tx), tx.session, c.names)
+	} else {
+		err = c.eachName(func(c call) error { return c.hold(askOn(ctx, tx), tx.session) })
+	}
 	if err != nil || c.due == nil {
 		return err
 	}

@@ -5,8 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-
-	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transaction could miss the previous holder's writes; " +
@@ -15,7 +13,7 @@ var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transa
 // Check fences a transaction that the caller has begun, for example with sqlx, GORM or a migration
 // tool. Call it first in the transaction, outside any savepoint, and roll back if it fails. It
 // returns [ErrStale] if the database has seen a higher token, and [ErrOtherService] as [DB.Tx] does.
-// It uses no other connection.
+// Like Tx, it covers all locks of the hold. It uses no other connection.
 //
 // After Check has returned nil, no transaction with a lower token for that name commits while tx
 // is open, nor after tx has committed. None with a higher token passes its check before tx has ended.
@@ -28,7 +26,7 @@ var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transa
 // In MySQL and SQLite, Check sets no idle timeout, and all transactions for the name wait for tx.
 // In PostgreSQL, those with the same token wait only until the token has been committed.
 func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) (err error) {
-	c := call{DB: d, name: name, token: token, service: grantinfo.Of(ctx, token).Service}
+	c := d.newCall(ctx, name, token, nil)
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}
@@ -39,22 +37,33 @@ func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) (e
 	if err != nil {
 		return c.explainCheck(ctx, err)
 	}
-	ask := askOn(ctx, tx)
-	return c.explainCheck(ctx, c.eachName(func(c call) error {
-		if d.dialect == PostgreSQL {
-			return c.checkPostgres(ask)
-		}
-		return c.checkByWriting(ask, s, s.lockWait(ctx))
-	}))
+	return c.explainCheck(ctx, c.checkAll(executorOn(ctx, tx), s, s.lockWait(ctx)))
+}
+
+func (c call) checkAll(e executor, s session, waitSeconds int64) error {
+	switch {
+	case c.dialect == PostgreSQL && c.hasManyNames():
+		return c.checkBatchesPostgres(e)
+	case c.dialect == PostgreSQL:
+		return c.eachName(func(c call) error { return c.checkPostgres(e.ask) })
+	case c.hasManyNames():
+		return c.checkBatchesByWriting(e, s, waitSeconds)
+	}
+	return c.eachName(func(c call) error { return c.checkByWriting(e.ask, s, waitSeconds) })
+}
+
+// withLockWait limits how long q waits. Only MariaDB can do that without a change to the caller's session.
+func (c call) withLockWait(q query, seconds int64) query {
+	if c.dialect == MySQL {
+		q.text = fmt.Sprintf("/*M!100102 SET STATEMENT %s = %d FOR */ %s", lockWait, seconds, q.text)
+	}
+	return q
 }
 
 // checkByWriting is Check in MySQL and SQLite. A plain read would come with a snapshot from before the wait for the previous holder.
 func (c call) checkByWriting(ask asker, s session, waitSeconds int64) error {
 	enter := c.choose(c.sql.service.enter, 0, c.sql.store, c.name, c.token)
-	if c.dialect == MySQL { // only MariaDB can limit the wait without a change to the caller's session
-		enter.text = fmt.Sprintf("/*M!100102 SET STATEMENT %s = %d FOR */ %s", lockWait, waitSeconds, enter.text)
-	}
-	if _, err := ask.query(enter); err != nil {
+	if _, err := ask.query(c.withLockWait(enter, waitSeconds)); err != nil {
 		return err
 	}
 	c.hasNotRead = true
@@ -76,7 +85,7 @@ type PgxTx[Row any] interface {
 
 // CheckPgx is [DB.Check] for a pgx.Tx. It is a function because a method cannot have type parameters.
 func CheckPgx[Row interface{ Scan(...any) error }](ctx context.Context, d *DB, tx PgxTx[Row], name string, token int64) (err error) {
-	c := call{DB: d, name: name, token: token, service: grantinfo.Of(ctx, token).Service}
+	c := d.newCall(ctx, name, token, nil)
 	if err := c.validateCheck(tx == nil); err != nil {
 		return err
 	}
@@ -86,8 +95,8 @@ func CheckPgx[Row interface{ Scan(...any) error }](ctx context.Context, d *DB, t
 	if c.DB, err = d.checkSchema(false, func(query string) scanner { return tx.QueryRow(ctx, query) }); err != nil {
 		return c.explainCheck(ctx, err)
 	}
-	ask := func(query string, args ...any) (int64, error) { return scanNumber(tx.QueryRow(ctx, query, args...)) }
-	return c.explainCheck(ctx, c.eachName(func(c call) error { return c.checkPostgres(ask) }))
+	e := executor{row: func(query string, args ...any) scanner { return tx.QueryRow(ctx, query, args...) }}
+	return c.explainCheck(ctx, c.checkAll(e, session{}, 0))
 }
 
 func (c call) validateCheck(missing bool) error {
@@ -105,15 +114,21 @@ func (c call) checkPostgres(ask asker) error {
 	if stored {
 		return c.verify(ask)
 	}
-	if fixed, err := ask(postgresFixedSnapshot); err != nil {
+	if err := needFreshSnapshots(ask); err != nil {
 		return err
-	} else if fixed == 1 {
-		return errOldSnapshot
 	}
 	if err := c.raise(ask, true); err != nil {
 		return err
 	}
 	return c.hold(ask, session{})
+}
+
+func needFreshSnapshots(ask asker) error {
+	fixed, err := ask(postgresFixedSnapshot)
+	if err == nil && fixed == 1 {
+		return errOldSnapshot
+	}
+	return err
 }
 
 func (c call) explainCheck(ctx context.Context, err error) error {

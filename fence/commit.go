@@ -123,10 +123,8 @@ func (c call) explainTimeout(ctx context.Context, tx *transaction, err error) er
 		return err
 	}
 	tx.close()
-	stale := c.eachName(func(c call) error {
-		_, err := c.check(c.peek(ctx, c.sql.read, c.name))
-		return err
-	})
+	c.service = "" // only the tokens matter
+	_, stale := c.peekLacking(ctx)
 	if errors.Is(stale, ErrStale) {
 		return fmt.Errorf("%w: %w", stale, err)
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/dbsupport"
 )
 
 // A DB runs fenced transactions on a SQL database. It stores the highest token of each lock in
@@ -22,6 +24,8 @@ import (
 // wait. In Oracle's MySQL, all callers wait in the database while an open [DB.Check] stores the very
 // first token of their name.
 //
+// A DB refuses a server on which fencing cannot work, such as TiDB or a MySQL group with several primaries.
+//
 // DB is for exclusive locks. The holders of a read lock or a semaphore have different
 // tokens at the same time, so all but the newest would get [ErrStale].
 type DB struct {
@@ -33,18 +37,20 @@ type DB struct {
 	invalid error    // of the arguments of NewDB
 
 	waiters        *waiters
-	variables      *atomic.Pointer[[]string]   // see variableNames
-	refusesScripts *atomic.Bool                // see runScript
-	checked        *atomic.Pointer[statements] // see checkSchema
-	committed      *recentTokens               // nil unless openWithoutOffer needs it
-	runs           *runLog                     // for callers that do not pass their holder's context
+	server         *atomic.Pointer[mysqlServer] // see mysqlServer
+	isSupported    *atomic.Bool                 // see checkPostgresServer
+	refusesScripts *atomic.Bool                 // see runScript
+	checked        *atomic.Pointer[statements]  // see checkSchema
+	committed      *recentTokens                // nil unless openWithoutOffer needs it
+	runs           *runLog                      // for callers that do not pass their holder's context
 }
 
 // NewDB returns a DB that uses the connections of db. It does not contact the database.
 // If an argument is invalid, every method returns an error that says so.
 func NewDB(db *sql.DB, dialect Dialect, opts ...Option) *DB {
 	d := &DB{pool: db, dialect: dialect, options: options{table: defaultTable, idle: defaultIdleTimeout}}
-	d.waiters, d.variables, d.runs = newWaiters(), new(atomic.Pointer[[]string]), new(runLog)
+	d.waiters, d.runs = newWaiters(), new(runLog)
+	d.server, d.isSupported = new(atomic.Pointer[mysqlServer]), new(atomic.Bool)
 	d.refusesScripts, d.checked = new(atomic.Bool), new(atomic.Pointer[statements])
 	for _, opt := range opts {
 		opt(&d.options)
@@ -75,7 +81,11 @@ func (d *DB) CreateTable(ctx context.Context) error {
 	if d.invalid != nil {
 		return d.invalid
 	}
-	if _, err := d.checkSchema(true, rowsOf(ctx, d.pool)); err != nil {
+	_, _, err := d.readSession(ctx, d.pool, noQuery) // refuses an unsupported MySQL
+	if err == nil {
+		_, err = d.checkSchema(true, rowsOf(ctx, d.pool))
+	}
+	if err != nil {
 		return fmt.Errorf("fence: create table %s: %w", d.table, d.explain(ctx, err))
 	}
 	for _, statement := range append([]string{d.sql.probe}, d.sql.schema...) {
@@ -99,9 +109,9 @@ func (d *DB) readTables(ctx context.Context) error {
 	return cmp.Or(tokens, runs)
 }
 
-// And returns a DB whose transactions also check their token for the given names. Use it when one
-// token covers several locks, as with client.And. [DB.Once] stores the due time only under the name
-// that is passed to it.
+// And returns a DB whose transactions also check their token for the given names. The locks of
+// client.And need it only if the context is not their holder's. [DB.Once] stores the due time only
+// under the name that is passed to it.
 func (d *DB) And(names ...string) *DB {
 	wider := *d
 	wider.and = slices.Clip(d.and)
@@ -117,7 +127,8 @@ func (d *DB) And(names ...string) *DB {
 // first guarantee, for a transaction that does not commit.
 //
 // Pass the holder's context, or one that is derived from it. If the name is in use by a service with
-// another arbiter, Tx then returns [ErrOtherService], and stores nothing.
+// another arbiter, Tx then returns [ErrOtherService], and stores nothing. If the name is one of the locks of
+// client.And, Tx checks the token for all of them.
 //
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
 // or if fn returns an error, which Tx then returns. If the commit gets no answer, the error
@@ -132,7 +143,7 @@ func (d *DB) And(names ...string) *DB {
 //
 // A name has 1 to 256 bytes of UTF-8, without NUL. Names are compared byte by byte.
 func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.Tx) error) error {
-	_, err := call{DB: d, name: name, token: token}.run(ctx, onTx(fn))
+	_, err := d.newCall(ctx, name, token, nil).run(ctx, onTx(fn))
 	return err
 }
 
@@ -142,26 +153,29 @@ func (d *DB) Tx(ctx context.Context, name string, token int64, fn func(tx *sql.T
 //
 // ran reports whether this call has committed. It is false with any error, even though the commit may
 // have taken effect after [ErrOutcomeUnknown]. After an error it is safe to call Once again, except after
-// [ErrTxEnded]. After a success, another call with the same name, token and due time returns [ErrSecondCall].
+// [ErrTxEnded]. After a success, another call of the same run with that name and due time returns [ErrSecondCall].
 func (d *DB) Once(ctx context.Context, name string, token int64, due time.Time, fn func(tx *sql.Tx) error) (ran bool, err error) {
-	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onTx(fn))
+	return d.newCall(ctx, name, token, &due).run(ctx, onTx(fn))
 }
 
 // RawTx is like [DB.Tx], for a driver's own API, such as that of pgx. It passes fn the driver's
 // connection, as [sql.Conn.Raw] does, with the transaction open. fn must not begin or end a
 // transaction on the connection, nor use it after returning. A rollback waits until fn has returned.
 func (d *DB) RawTx(ctx context.Context, name string, token int64, fn func(driverConn any) error) error {
-	_, err := call{DB: d, name: name, token: token}.run(ctx, onDriver(fn))
+	_, err := d.newCall(ctx, name, token, nil).run(ctx, onDriver(fn))
 	return err
 }
 
 // RawOnce is like [DB.Once], but passes fn the driver's connection, as [DB.RawTx] does.
 func (d *DB) RawOnce(ctx context.Context, name string, token int64, due time.Time, fn func(driverConn any) error) (ran bool, err error) {
-	return call{DB: d, name: name, token: token, due: &due}.run(ctx, onDriver(fn))
+	return d.newCall(ctx, name, token, &due).run(ctx, onDriver(fn))
 }
 
 // explain adds the cause to an error of one of the DB's own statements.
 func (d *DB) explain(ctx context.Context, err error) error {
+	if errors.Is(err, dbsupport.ErrUnsupported) {
+		return err
+	}
 	try := func(query string) bool {
 		_, err := d.pool.ExecContext(ctx, query)
 		return err == nil

@@ -58,6 +58,7 @@ type statements struct {
 	unguard string // removes it, and fails with isGuardGone if it has ended
 
 	service  serviceStatements
+	batch    batchStatements
 	postgres *postgres // builds the statements for several names; nil in the other dialects
 }
 
@@ -108,6 +109,7 @@ func mysqlStatements(table string) statements {
 		guard:   savepoint,
 		unguard: `RELEASE ` + savepoint,
 		service: mysqlServiceStatements(tokens),
+		batch:   listBatches{MySQL, tokens, runs},
 	}
 }
 
@@ -159,6 +161,7 @@ func sqliteStatements(table string) statements {
 		guard:   savepoint,
 		unguard: `RELEASE ` + savepoint,
 		service: sqliteServiceStatements(tokens),
+		batch:   listBatches{SQLite, tokens, runs},
 	}
 }
 

@@ -87,8 +87,10 @@
 //     [ErrSecondCall], and the job gives up on that due time. Give each step its own name, and keep checking
 //     the lock's: `fenced.And("shop/report").Once(ctx, "shop/report/totals", …)`. A call that has failed does
 //     not count, so you may retry it.
-//   - Outside a job, a run is one grant of a lock. The function of client.Lead, of an election or of
-//     group.Spread is no run: with its context, it may call Once for the same due time as often as it likes.
+//   - Outside a job, a run is one grant of a lock, one use of a mutex, or one piece of work under Held.Bind.
+//     Pass its context, because the uses of a kept mutex share a token. The function of client.Lead, of an
+//     election or of group.Spread is no run: with its context, it may call Once for the same due time as
+//     often as it likes.
 //
 // # A transaction that ends early
 //

@@ -58,7 +58,7 @@ func WithIdleTimeout(d time.Duration) Option { return func(o *options) { o.idle 
 // the token has been committed, other transactions with the same token wait.
 //
 // A token still gets a commit of its own if an earlier holder's transaction is open, in PostgreSQL above
-// READ COMMITTED, in Galera, and in MySQL if it is the first for its name. If your PostgreSQL connections
+// READ COMMITTED, in Galera, for more than 16 names, and in MySQL if it is the first for its name. If your PostgreSQL connections
 // default to a level above READ COMMITTED, also pass [WithIsolation], which saves a futile attempt.
 func SingleCommit() Option { return func(o *options) { o.singleCommit = true } }
 

@@ -86,6 +86,7 @@ func (p *postgres) statements() statements {
 		guard:    `DECLARE raftlock_fence NO SCROLL CURSOR WITH HOLD FOR SELECT current_setting('fence: the function must not commit')`,
 		unguard:  `CLOSE raftlock_fence`,
 		service:  p.serviceStatements(),
+		batch:    postgresBatches{p},
 		postgres: p,
 	}
 }
@@ -168,7 +169,7 @@ func (c call) runScript(ctx context.Context, r runner, s script) (succeeded bool
 
 // nameArguments returns the placeholders for all names of the call, and their arguments.
 func (c call) nameArguments() (placeholders []string, args []any) {
-	for i, name := range c.names() {
+	for i, name := range c.names {
 		placeholders, args = append(placeholders, fmt.Sprintf("$%d::text", i+1)), append(args, name)
 	}
 	return placeholders, args
@@ -189,7 +190,7 @@ func (c call) claimPostgres(ctx context.Context, tx *transaction) (succeeded boo
 	for i, name := range names {
 		mayStore := postgresFreshSnapshots + ` AND ` + p.limits
 		if c.service != "" { // as in offer
-			row, service := bind(serviceRow(c.names()[i]), "text"), bind(serviceID(c.service), "bigint")
+			row, service := bind(serviceRow(c.names[i]), "text"), bind(serviceID(c.service), "bigint")
 			mayStore += ` AND ` + p.signed(name, row, service) + ` >= 0`
 			claims += fmt.Sprintf(`, claimed_%d AS (%s)`, i, p.claim(row, service, len(names)))
 			isUnchanged = ` AND f.token = (SELECT token FROM ` + p.tokens + ` WHERE name = f.name)`
@@ -238,5 +239,5 @@ func (c call) admitPostgres(ctx context.Context, tx *transaction) (succeeded boo
 // recordIf inserts the run if the clause from has a row for each name. names has the expressions for c.names.
 func (c call) recordIf(names []string, due, from string) string {
 	return fmt.Sprintf(`INSERT INTO %s (name, due) SELECT %s, %s WHERE (SELECT count(*) %s) = %d ON CONFLICT DO NOTHING`,
-		c.sql.postgres.runs, names[slices.Index(c.names(), c.name)], due, from, len(names))
+		c.sql.postgres.runs, names[slices.Index(c.names, c.name)], due, from, len(names))
 }

@@ -36,6 +36,9 @@ func rowsOf(ctx context.Context, r runner) func(query string) scanner {
 // because an empty one in its place accepts any token. CreateTable asks, and so does the first call after it.
 // If that finds no other table, the result names the schema in its statements, so no later change can hide the table.
 func (d *DB) checkSchema(creates bool, queryRow func(query string) scanner) (*DB, error) {
+	if err := d.checkPostgresServer(queryRow); err != nil {
+		return d, err
+	}
 	if dependsOnPath := d.dialect == PostgreSQL && !strings.Contains(d.table, "."); !dependsOnPath {
 		return d, nil
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/base/dbsupport"
 )
 
 // runner is a sql.DB, a sql.Conn or a sql.Tx.
@@ -24,10 +26,11 @@ type variables map[string]int64
 // transaction. In the other dialects it has no variables, and sends no statement.
 type session struct{ initial, current variables }
 
-const (
-	lockWait      = "innodb_lock_wait_timeout"
-	showVariables = `SHOW SESSION VARIABLES WHERE Variable_name IN ('autocommit', 'transaction_read_only', 'tx_read_only',` +
-		` 'wait_timeout', 'net_read_timeout', 'net_write_timeout', '` + lockWait + `', 'wsrep_on')`
+const lockWait = "innodb_lock_wait_timeout"
+
+var (
+	sessionVariables = []string{"autocommit", "transaction_read_only", "tx_read_only", "wait_timeout", "net_read_timeout", "net_write_timeout", lockWait, "wsrep_on"}
+	showVariables    = `SHOW SESSION VARIABLES WHERE Variable_name IN ('` + strings.Join(sessionVariables, `', '`) + `', 'log_bin', 'binlog_format', ` + dbsupport.MySQLVariables + `)`
 )
 
 // noQuery is the query for readSession that reads nothing.
@@ -38,48 +41,28 @@ func (d *DB) readSession(ctx context.Context, r runner, query string, args ...an
 	if d.dialect != MySQL {
 		return session{}, 0, nil
 	}
-	names, err := d.variableNames(ctx, r)
+	server, err := d.mysqlServer(ctx, r)
 	if err != nil {
 		return session{}, 0, err
 	}
+	names, severalPrimaries := server.variables, false
 	values := make([]any, len(names))
 	for i := range values {
 		values[i] = new(int64)
 	}
-	both := "SELECT @@SESSION." + strings.Join(names, ", @@SESSION.") + ", COALESCE((" + query + "), 0)"
-	if err := r.QueryRowContext(ctx, both, args...).Scan(append(values, &result)...); err != nil {
-		d.variables.Store(nil) // the server may have been replaced by another version
+	both := "SELECT @@SESSION." + strings.Join(names, ", @@SESSION.") + ", COALESCE((" + query + "), 0), " + server.severalPrimaries
+	if err := r.QueryRowContext(ctx, both, args...).Scan(append(values, &result, &severalPrimaries)...); err != nil {
+		d.server.Store(nil) // the server may have been replaced by another version
 		return session{}, 0, err
+	}
+	if severalPrimaries {
+		return session{}, 0, dbsupport.ErrSeveralPrimaries
 	}
 	initial := variables{}
 	for i, name := range names {
 		initial[name] = *values[i].(*int64)
 	}
 	return session{initial, maps.Clone(initial)}, result, nil
-}
-
-// variableNames returns the variables that this server has. It caches them, because SHOW is slow.
-func (d *DB) variableNames(ctx context.Context, r runner) (names []string, _ error) {
-	if known := d.variables.Load(); known != nil {
-		return *known, nil
-	}
-	rows, err := r.QueryContext(ctx, showVariables)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var name string
-		if err := rows.Scan(&name, new(any)); err != nil {
-			return nil, err
-		}
-		names = append(names, name)
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	d.variables.Store(&names)
-	return names, nil
 }
 
 // galera reports whether the server is a node of a Galera cluster.

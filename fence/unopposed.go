@@ -11,6 +11,8 @@ import (
 // openUnopposed returns a transaction during which the stored token is c.token, or errBusy.
 func (c call) openUnopposed(ctx context.Context) (*transaction, error) {
 	switch {
+	case c.hasManyNames():
+		return nil, errBusy
 	case c.dialect == PostgreSQL && c.singleCommit:
 		return c.openWithoutOffer(ctx)
 	case c.dialect == MySQL || c.singleCommit:
@@ -40,7 +42,7 @@ func (c call) openWithoutOffer(ctx context.Context) (*transaction, error) {
 // openOnOneConnection reads MySQL's session only once.
 func (c call) openOnOneConnection(ctx context.Context) (*transaction, error) {
 	first := c
-	first.name = c.names()[0]
+	first.name = c.names[0]
 	read := first.readQuery()
 	tx, greatest, err := c.connect(ctx, read.text, read.args...)
 	if err != nil {

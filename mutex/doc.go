@@ -115,8 +115,9 @@
 // For tusd v2, get the module github.com/raftlock/raftlock/mutex/tusdlock, and call
 // `composer.UseLocker(tusdlock.New(locks, "upload/"))`.
 //
-// Neither certmagic nor tusd uses a fencing token, and certmagic cannot be told that a lock is lost. So a
-// frozen process can still write late.
+// Neither certmagic nor tusd uses a fencing token, so a frozen process can still write late. certmagic
+// cannot be told that a lock is lost either. So a process that is cut off from the cluster finishes its
+// order, while another may obtain the same certificate.
 //
 // [docs/guides/locks.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#hot-locks
 // [well below it]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#timeouts-and-deadlines

@@ -77,14 +77,14 @@ var unlinked = map[string][]string{
 	"fence":       {"github.com/", "go.", "golang.org/", "google.golang.org/"}, // the standard library is all
 }
 
-// grantInfo has the types that fence shares with client. What it links counts as linked by fence.
-const grantInfo = module + "/internal/base/grantinfo"
+// leaves are what fence shares with client and arbiter. What they link counts as linked by fence.
+var leaves = []string{module + "/internal/base/grantinfo", module + "/internal/base/dbsupport"}
 
 func TestHeavyModulesAreNotLinked(t *testing.T) {
 	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		for _, dep := range p.Deps {
-			if dep != grantInfo && slices.ContainsFunc(unlinked[p.name], func(prefix string) bool { return strings.HasPrefix(dep, prefix) }) {
+			if !slices.Contains(leaves, dep) && slices.ContainsFunc(unlinked[p.name], func(prefix string) bool { return strings.HasPrefix(dep, prefix) }) {
 				t.Errorf("package %q links %s", p.name, dep)
 			}
 		}
@@ -95,7 +95,7 @@ func TestArbiterLinksOnlyFenceAndTheStandardLibrary(t *testing.T) {
 	t.Chdir(moduleRoot)
 	for _, p := range modulePackages(t) {
 		for _, dep := range p.Deps {
-			if host, _, _ := strings.Cut(dep, "/"); p.name == "arbiter" && strings.Contains(host, ".") && dep != module+"/fence" && dep != grantInfo {
+			if host, _, _ := strings.Cut(dep, "/"); p.name == "arbiter" && strings.Contains(host, ".") && dep != module+"/fence" && !slices.Contains(leaves, dep) {
 				t.Errorf("package arbiter links %s", dep)
 			}
 		}

@@ -121,13 +121,15 @@ func startMariaDBWith(t testing.TB, args ...string) string {
 }
 
 // startMySQL returns the data source name of Oracle's MySQL.
-func startMySQL(t testing.TB) string {
+func startMySQL(t testing.TB) string { return startMySQLWith(t) }
+
+func startMySQLWith(t testing.TB, args ...string) string {
 	if *mysqld == "" {
 		t.Skip("needs Oracle's MySQL: make stores-mysql")
 	}
 	s := newServer(t)
 	s.run(*mysqld, "--no-defaults", "--datadir="+s.dir+"/data", "--initialize-insecure")
-	return s.serveShop(*mysqld, "--mysqlx=OFF", "--sync-binlog=0")
+	return s.serveShop(*mysqld, append(args, "--mysqlx=OFF", "--sync-binlog=0")...)
 }
 
 func (s *server) serveShop(program string, args ...string) string {

@@ -31,7 +31,8 @@ type ofService struct {
 
 func (c ofService) Value(key any) any {
 	if _, ok := key.(grantinfo.Key); ok {
-		return grantinfo.Grant{Service: c.name}
+		grant, _ := c.Context.Value(key).(grantinfo.Grant)
+		return grantinfo.Grant{Service: c.name, Locks: grant.Locks}
 	}
 	return c.Context.Value(key)
 }

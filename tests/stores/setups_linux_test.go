@@ -126,7 +126,7 @@ func checkGalera(t *testing.T, one, two database) {
 		"several names": checkSeveralNames, "successor waits": checkSuccessorWaits, "once": checkOnce, "once in parallel": checkOnceInParallel,
 		"ended early": checkEndedEarly, "DDL": checkDDLInMySQL, "check": checkCheck, "check waits": checkCheckWaits,
 		"autocommit off": checkAutocommitOff, "no right to create": checkNoRightToCreate, "names": checkNames, "remembered token": checkRememberedToken,
-		"new names": checkNewNames,
+		"new names": checkNewNames, "all locks of a hold": checkAllLocksOfAHold,
 	} {
 		t.Run("one node/"+name, func(t *testing.T) { check(t, one.open(t)) })
 	}

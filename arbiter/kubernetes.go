@@ -60,7 +60,9 @@ func (s *leaseStore) String() string {
 	return "Lease " + strings.TrimPrefix(s.namespace+"/"+s.name, "/")
 }
 
-func (s *leaseStore) Describe() Description { return Description{Name: s.name, Invalid: s.validate()} }
+func (s *leaseStore) Describe() Description {
+	return Description{Name: s.name, Invalid: s.validate(), Location: hash([]string{s.address, s.namespace, s.name})}
+}
 
 func (s *leaseStore) validate() error {
 	if len(s.name) > 253 || !leaseName.MatchString(s.name) {

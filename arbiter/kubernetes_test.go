@@ -66,6 +66,23 @@ func TestKubernetesNamesItsLease(t *testing.T) {
 	}
 }
 
+// Only with a location does a restarted instance adopt its log.
+func TestLocationOfALeaseNamesServerNamespaceAndName(t *testing.T) {
+	location := func(name string) string { return arbiter.Describe(arbiter.Kubernetes(name)).Location }
+	api, _ := inPod(t)
+	first := location("billing")
+	if api.RotateToken(); first == "" || location("billing") != first {
+		t.Errorf("the location was %q, and is %q after a restart", first, location("billing"))
+	}
+	otherName := location("orders")
+	api.Mount("namespace", "staging")
+	otherNamespace := location("billing")
+	inPod(t)
+	if first == otherName || first == otherNamespace || first == location("billing") {
+		t.Error("two Leases have the same location")
+	}
+}
+
 func TestKubernetesRefusesBadNames(t *testing.T) {
 	inPod(t)
 	for _, name := range []string{"", "Billing", "a/b", "../secrets/x", "a?watch=1", "-a", "a.", "a..b", "a\n", strings.Repeat("n", 254)} {

@@ -24,8 +24,9 @@ type Record struct {
 }
 
 // Run checks the contract of [arbiter.Store] in subtests. It calls newRecord once for each.
-// If the store is an [arbiter.PrimaryStore] or an [arbiter.WorkStore], Run checks those contracts too.
-// Its primary must not change meanwhile.
+// If the store is an [arbiter.PrimaryStore], an [arbiter.WorkStore] or an [arbiter.DescribedStore], Run checks
+// those contracts too. Its primary must not change meanwhile. For each part that the store lacks, Run skips
+// a subtest, and says what that costs. go test -v shows those messages.
 func Run(t *testing.T, newRecord func(t *testing.T) Record) {
 	t.Helper()
 	for _, c := range checks() {
@@ -51,6 +52,8 @@ func checks() []check {
 		{"use after Close", checkUseAfterClose},
 		{"primary", checkPrimary},
 		{"work", checkWork},
+		{"location", checkLocation},
+		{"secrets", checkSecrets},
 	}
 }
 
@@ -225,12 +228,13 @@ func checkUseAfterClose(t *trial) {
 }
 
 func checkPrimary(t *trial) {
+	const cost = "recoveries are slower, and a failover of the store that loses writes can give a lock two holders"
 	var first *arbiter.Primary
 	check := func(record, version string) {
 		for _, store := range []arbiter.Store{t.a, t.b} {
 			primary, ok := arbiter.As[arbiter.PrimaryStore](store)
 			if !ok {
-				return
+				t.Skipf("the store is no arbiter.PrimaryStore: %s", cost)
 			}
 			from := t.loadFrom(primary, record, version)
 			first = cmp.Or(first, &from)
@@ -244,6 +248,9 @@ func checkPrimary(t *trial) {
 	check("first", version)
 	t.close()
 	check("second", t.swap(version, "second"))
+	if first.ID == "" {
+		t.Skipf("the store's primary has no ID: %s", cost)
+	}
 }
 
 func (t *trial) loadFrom(store arbiter.PrimaryStore, record, version string) arbiter.Primary {

@@ -102,10 +102,31 @@ func (b *broken) Swap(ctx context.Context, version string, record []byte) error 
 	return err
 }
 
-// verdict records the failure of a check.
+func (b *broken) Describe() arbiter.Description {
+	if b.fault == "has a location for each store" {
+		return arbiter.Description{Location: fmt.Sprintf("%p", b)}
+	}
+	return arbiter.Description{Location: "one", KeepsSecrets: true}
+}
+
+// verdict records why a check has failed, or was skipped.
 type verdict struct {
 	testing.TB
-	failure string
+	failure, lack string
+}
+
+func verdictOf(t *testing.T, name string, record Record) *verdict {
+	v := &verdict{TB: t}
+	named := checks()[slices.IndexFunc(checks(), func(c check) bool { return c.name == name })]
+	var running sync.WaitGroup
+	running.Go(func() { named.run(v, record) })
+	running.Wait()
+	return v
+}
+
+func (v *verdict) Skipf(format string, args ...any) {
+	v.lack = fmt.Sprintf(format, args...)
+	runtime.Goexit()
 }
 
 func (v *verdict) Fatalf(format string, args ...any) {
@@ -131,19 +152,32 @@ func TestChecksFailBrokenStores(t *testing.T) {
 		{"has an ID for each store", "primary", "one server has the IDs"},
 		{"has a long ID", "primary", "at most 64 bytes"},
 		{"has other versions with the primary", "primary", "but Load returned"},
+		{"has a location for each store", "location", "one record has the locations"},
 	} {
 		t.Run(c.fault, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m, v := &Memory{}, &verdict{TB: t}
+				m := &Memory{}
 				record := Record{Open: func() arbiter.Store { return &broken{Memory: m, fault: c.fault} }, Delete: func() error { m.Delete(); return nil }}
-				named := checks()[slices.IndexFunc(checks(), func(other check) bool { return other.name == c.check })]
-				var running sync.WaitGroup
-				running.Go(func() { named.run(v, record) })
-				running.Wait()
-				if !strings.Contains(v.failure, c.failure) {
+				if v := verdictOf(t, c.check, record); !strings.Contains(v.failure, c.failure) {
 					t.Errorf("check %q failed with %q, want %q", c.check, v.failure, c.failure)
 				}
 			})
 		})
+	}
+}
+
+func TestChecksSayWhatAStoreLacks(t *testing.T) {
+	recordOf := func(store arbiter.Store) Record {
+		return Record{Open: func() arbiter.Store { return store }, Delete: func() error { return nil }}
+	}
+	for name, cost := range map[string]string{"primary": "two holders", "work": "500 jobs", "location": "100 s", "secrets": "need a Secret"} {
+		if v := verdictOf(t, name, recordOf(&Memory{})); !strings.Contains(v.lack, cost) {
+			t.Errorf("check %q says %q, want %q", name, v.lack, cost)
+		}
+	}
+	for _, name := range []string{"primary", "location", "secrets"} {
+		if v := verdictOf(t, name, recordOf(&broken{Memory: &Memory{}})); v.lack+v.failure != "" {
+			t.Errorf("check %q says %q of a store that has that part", name, v.lack+v.failure)
+		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 func checkWork(t *trial) {
 	writer, hasRows := arbiter.As[arbiter.WorkStore](t.a)
 	if !hasRows {
-		return
+		t.Skipf("the store is no arbiter.WorkStore: it has room for only 500 jobs, or about 1 000 records of Once, and then new work is refused")
 	}
 	reader, _ := arbiter.As[arbiter.WorkStore](t.b)
 	record := t.swap("", "record")

@@ -53,7 +53,7 @@ type Config struct {
 	DataDir string
 	// Name identifies this instance. It must be unique in the cluster, and consist of 1 to 64 bytes
 	// of UTF-8 without control characters. With Arbiter or Join, the default is the host name and a random
-	// suffix. Otherwise it is required, and must not change.
+	// suffix. Otherwise it must not change. With Standalone, the default is "standalone". With InitialCluster, it is required.
 	Name string
 	// ClusterName prevents members of different clusters from connecting to each other by mistake.
 	// It must be the same on all members. The default is "raftlock".
@@ -67,11 +67,12 @@ type Config struct {
 
 	// Arbiter is a record in your database, through which the instances find each other, bootstrap
 	// their cluster, and recover it after any loss. Use [arbiter.OpenSQL], with the same record on all
-	// instances, or [arbiter.Kubernetes]. Lock calls do not go through the arbiter, except for a lock's
-	// first use of a TTL above the default. They stop if it is unavailable for longer than ArbiterGrace.
+	// instances, or else [arbiter.Kubernetes], or a bucket with package s3arbiter. Lock calls do not go
+	// through the arbiter, except for a lock's first use of a TTL above the default. They stop if it is
+	// unavailable for longer than ArbiterGrace.
 	//
 	// With an Arbiter, Ephemeral is implied, and Join and DataDir are optional. Without Join, so is
-	// Secret, if the arbiter is a SQL database.
+	// Secret, if the arbiter is a SQL database or a bucket.
 	Arbiter arbiter.Store
 	// Join lets the cluster choose its voters among any number of instances. It is a DNS name that
 	// lists all instances, or their addresses, each as host:port. An entry may be a comma-separated
@@ -160,8 +161,9 @@ type Config struct {
 	// certificates, and all are trusted. A byte order mark, quotes, and comments that begin with #
 	// are ignored.
 	//
-	// With a SQL arbiter and without Join, the default is a secret that the instances generate, and
-	// keep in their data directories. Remote programs need one that you set here, which is never stored.
+	// With a SQL database or a bucket as the arbiter, and without Join, the default is a secret that the
+	// instances generate, and keep in their data directories. Remote programs need one that you set here,
+	// which is never stored.
 	Secret string
 	// CertificateHosts adds host names or IP addresses to the certificate derived from Secret, such
 	// as that of a load balancer. HTTPS callers need them to verify the certificate. An entry may
@@ -387,6 +389,7 @@ func (c *Config) detach() {
 func (c *Config) setDefaults() {
 	c.detach()
 	c.DataDir = walstore.Absolute(c.DataDir)
+	c.nameStandalone()
 	c.AdvertiseClient = strings.TrimSpace(c.AdvertiseClient) // it may have been read from a file
 	for name, addr := range c.InitialCluster {
 		c.InitialCluster[name] = trimPort(addr)

@@ -42,7 +42,7 @@ func TestOpenNamesTheFieldThatIsWrong(t *testing.T) {
 	}{
 		"no name":                  {func(c *embed.Config) { c.Name = "" }, []string{"InitialCluster", "Name"}},
 		"a name too long":          {func(c *embed.Config) { c.Name = strings.Repeat("n", 65) }, []string{"InitialCluster", "Name"}},
-		"a name with a newline":    {func(c *embed.Config) { c.Name, c.InitialCluster = "a\nb", nil }, []string{"InitialCluster", "Name"}},
+		"a name with a newline":    {func(c *embed.Config) { c.Name = "a\nb" }, []string{"InitialCluster", "Name"}},
 		"no directory":             {func(c *embed.Config) { c.DataDir = "" }, []string{"DataDir"}},
 		"another cluster's name":   {func(c *embed.Config) { c.ClusterName = "\x00" }, []string{"ClusterName"}},
 		"alone beside others":      {func(c *embed.Config) { c.Standalone = true }, []string{"Standalone"}},
@@ -55,7 +55,9 @@ func TestOpenNamesTheFieldThatIsWrong(t *testing.T) {
 		"a peer by name":           {func(c *embed.Config) { c.InitialCluster["n2"] = "n2.example:1" }, []string{"PeerTLS"}},
 		"listening on a wildcard":  {func(c *embed.Config) { c.ListenPeer = ":0" }, []string{"PeerTLS"}},
 		"listening without port":   {func(c *embed.Config) { c.ListenPeer = "127.0.0.1" }, []string{"ListenPeer"}},
-		"a wildcard of one":        {func(c *embed.Config) { c.InitialCluster, c.ListenPeer, c.Insecure = nil, "0.0.0.0:0", true }, []string{"InitialCluster"}},
+		"a wildcard of one": {func(c *embed.Config) {
+			c.InitialCluster, c.Standalone, c.ListenPeer, c.Insecure = nil, true, "0.0.0.0:0", true
+		}, []string{"InitialCluster"}},
 		"no certificate":           {func(c *embed.Config) { c.PeerTLS = &tls.Config{} }, []string{"PeerTLS"}},
 		"ticks too short":          {func(c *embed.Config) { c.TickInterval = time.Microsecond }, []string{"TickInterval"}},
 		"too few ticks":            {func(c *embed.Config) { c.ElectionTicks = 2 }, []string{"ElectionTicks"}},
@@ -123,10 +125,11 @@ func TestOpenClosesTheListenerOfARefusedConfig(t *testing.T) {
 	full := newSite(t, "n1")
 	full.start("n1")
 	for name, cfg := range map[string]embed.Config{
-		"a fault":           {Name: "n1"},
-		"a fault of limits": {Name: "n1", DataDir: t.TempDir(), Limits: raftlock.Limits{Locks: -1}},
+		"no mode":           {Name: "n1"},
+		"a fault":           {Standalone: true},
+		"a fault of limits": {Name: "n1", DataDir: t.TempDir(), Standalone: true, Limits: raftlock.Limits{Locks: -1}},
 		"a full directory":  {Name: "n1", DataDir: filepath.Join(full.dir, "n1")},
-		"an address too":    {Name: "n1", DataDir: t.TempDir(), ListenPeer: "127.0.0.1:0"},
+		"an address too":    {Name: "n1", DataDir: t.TempDir(), Standalone: true, ListenPeer: "127.0.0.1:0"},
 	} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -297,7 +300,7 @@ func TestClientConfigFaults(t *testing.T) {
 		"config: AdvertiseClient: clients cannot connect to 0.0.0.0:7001": func(c *embed.Config) { c.AdvertiseClient = "0.0.0.0:7001" },
 		"config: AdvertiseClient: address a: missing port":                func(c *embed.Config) { c.AdvertiseClient = "a" },
 	} {
-		cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), TickInterval: 1} // one fault more
+		cfg := embed.Config{Name: "n1", DataDir: t.TempDir(), Standalone: true, TickInterval: 1} // one fault more
 		change(&cfg)
 		m, err := embed.Open(cfg)
 		if err == nil {
@@ -329,7 +332,7 @@ func TestClusterOfOneMustBeAskedFor(t *testing.T) {
 			_ = m.Close()
 			t.Fatalf("%s: opened", name)
 		}
-		for _, says := range []string{"config: InitialCluster: ", "list all names", "set Standalone"} {
+		for _, says := range []string{"config: ", "InitialCluster", "Standalone"} {
 			if !strings.Contains(err.Error(), says) {
 				t.Errorf("%s: the error does not say %q: %v", name, says, err)
 			}
@@ -361,7 +364,7 @@ func TestLeftoverOfAFirstStartIsNoClusterOfOne(t *testing.T) {
 	if m, err := embed.Open(cfg); err == nil {
 		_ = m.Close()
 		t.Fatal("opened")
-	} else if !strings.Contains(err.Error(), "set Standalone") {
+	} else if !strings.Contains(err.Error(), "no mode is set") {
 		t.Error(err)
 	}
 }

@@ -23,7 +23,7 @@ import (
 
 // ConfigFromEnv returns the configuration that the environment describes, so that one program runs
 // on a laptop and in production. It reads each variable of `raftlock serve` that has a field in Config:
-// see [Settings]. One of RAFTLOCK_JOIN, RAFTLOCK_INITIAL_CLUSTER and RAFTLOCK_STANDALONE is required.
+// see [Settings]. One of RAFTLOCK_ARBITER, RAFTLOCK_JOIN, RAFTLOCK_INITIAL_CLUSTER and RAFTLOCK_STANDALONE is required.
 // Quotes and spaces around a value are ignored, and an empty variable counts as not set.
 //
 // RAFTLOCK_STANDALONE=true needs nothing else: Name is then "standalone", and DataDir is
@@ -72,7 +72,7 @@ func (c *Config) readVariables() error {
 		errs = append(errs, c.readVariable(settings.Setting{Name: "secret", Field: "Secret"}))
 	}
 	if c.Standalone {
-		c.Name, c.DataDir = cmp.Or(c.Name, "standalone"), cmp.Or(c.DataDir, "raftlock-data")
+		c.Name, c.DataDir = cmp.Or(c.Name, standaloneName), cmp.Or(c.DataDir, "raftlock-data")
 	}
 	if own.PeerTLSFiles == (TLSFiles{}) {
 		c.env.peerFiles = c.PeerTLSFiles
@@ -151,9 +151,8 @@ func (c *Config) setField(field any, text string) (err error) {
 
 func (c *Config) checkModeFromEnv() error {
 	switch fixed := c.Standalone || len(c.InitialCluster) > 0; {
-	case len(c.Join) == 0 && !fixed:
-		return errors.New("the environment sets no mode: set RAFTLOCK_JOIN or RAFTLOCK_INITIAL_CLUSTER, " +
-			"or RAFTLOCK_STANDALONE=true for an instance that shares its locks with no other")
+	case !c.hasMode():
+		return errors.New("environment: " + settings.NoMode("RAFTLOCK_ARBITER=kubernetes:NAME", "RAFTLOCK_JOIN", "RAFTLOCK_INITIAL_CLUSTER", "RAFTLOCK_STANDALONE=true"))
 	case len(c.Join) > 0 && fixed:
 		return errors.New("the environment sets two modes: with RAFTLOCK_JOIN, remove RAFTLOCK_STANDALONE and RAFTLOCK_INITIAL_CLUSTER")
 	}

@@ -26,7 +26,9 @@ type fixed struct {
 	newBackend func() *nodebackend.Backend
 }
 
-func prepareFixed(a *assembly) error { return cmp.Or(a.cfg.validate(), a.cfg.checkFormerInstance()) }
+func prepareFixed(a *assembly) error {
+	return cmp.Or(a.cfg.requireMode(), a.cfg.validate(), a.cfg.checkFormerInstance())
+}
 
 func openFixed(a *assembly) (core, error) {
 	storage, err := walstore.Open(a.storeConfig())

@@ -253,10 +253,14 @@ func TestServeRefuses(t *testing.T) {
 		code int
 		says string
 	}{
-		"no name":      {[]string{"--data-dir", "d"}, exit.Usage, "--name is required"},
-		"no directory": {[]string{"--name", "n1"}, exit.Usage, "--data-dir is required"},
+		"no name":      {[]string{"--data-dir", "d", "--initial-cluster", "n1=127.0.0.1:7101"}, exit.Usage, "--name is required"},
+		"no directory": {[]string{"--standalone"}, exit.Usage, "--data-dir is required"},
+		"no flag":      {nil, exit.Usage, "no mode is set; choose one: --arbiter kubernetes:NAME"},
+		"no mode": {
+			[]string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "new")}, exit.Failed, "no mode is set; choose one: --arbiter kubernetes:NAME",
+		},
 		"no other member": {
-			[]string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "new")}, exit.Failed, "--initial-cluster: names no other member. For a cluster of several members, list all names and addresses, identically on every member. For a cluster of one member, pass --standalone;",
+			[]string{"--name", "n1", "--data-dir", filepath.Join(t.TempDir(), "new"), "--initial-cluster", "n1=127.0.0.1:0"}, exit.Failed, "--initial-cluster: names no other member. For a cluster of several members, list all names and addresses, identically on every member. For a cluster of one member, pass --standalone;",
 		},
 		"a cluster that is none": {
 			append(minimal, "--initial-cluster", "n1"), exit.Usage, `--initial-cluster: members "n1"`,

@@ -15,7 +15,7 @@ func ParseArbiter(text string) (arbiter.Store, error) {
 	}
 	name, found := strings.CutPrefix(text, "kubernetes:")
 	if !found || name == "" {
-		return nil, errors.New("want kubernetes:NAME, where NAME is a Lease in the pod's namespace; for a SQL database, set Config.Arbiter in Go")
+		return nil, errors.New("want kubernetes:NAME, where NAME is a Lease in the pod's namespace; for a SQL database or a bucket, set Config.Arbiter in Go")
 	}
 	return arbiter.Kubernetes(name), nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/settings"
@@ -49,10 +50,31 @@ func (s *Server) Register(cmd *cobra.Command) {
 	}
 }
 
-// applyJoin serves clients at the port of the peers, unless the command line gives them their own.
+func (s *Server) hasAutomaticMembership() bool { return len(s.cfg.Join) > 0 || s.arbiter != "" }
+
+func noMode() string {
+	return settings.NoMode("--arbiter kubernetes:NAME", "--join", "--initial-cluster", "--standalone")
+}
+
+// checkRequired names a flag that the mode needs. Without a mode, a name and a directory may be those of a member that restarts.
+func (s *Server) checkRequired() error {
+	hasMode := s.hasAutomaticMembership() || s.cluster != "" || s.cfg.Standalone
+	switch {
+	case !hasMode && (s.cfg.Name == "" || s.cfg.DataDir == ""):
+		return exit.Misuse("%s", noMode())
+	case s.cfg.Name == "" && s.cluster != "":
+		return exit.Misuse("--name is required")
+	case s.cfg.DataDir == "" && s.arbiter == "":
+		return exit.Misuse("--data-dir is required")
+	}
+	return nil
+}
+
+// shareClientPort serves clients at the port of the peers, unless the command line gives them their own.
 // With certificate files, the rules for policies need that port.
-func (s *Server) applyJoin(cmd *cobra.Command) {
-	if len(s.cfg.Join) > 0 && !cmd.Flags().Changed("listen-client") && s.cfg.PeerTLSFiles.Cert == "" && s.cfg.ClientTLSFiles.Cert == "" {
+func (s *Server) shareClientPort(cmd *cobra.Command) {
+	hasCertificateFiles := s.cfg.PeerTLSFiles.Cert != "" || s.cfg.ClientTLSFiles.Cert != ""
+	if s.hasAutomaticMembership() && !cmd.Flags().Changed("listen-client") && !hasCertificateFiles {
 		s.cfg.ListenClient = ""
 	}
 }
@@ -60,6 +82,7 @@ func (s *Server) applyJoin(cmd *cobra.Command) {
 // flagged is a member's error in the words of this command: it names flags instead of fields.
 func flagged(err error) error {
 	words := []string{
+		"config: " + settings.NoModeInGo(), noMode(),
 		"config: ClientTLS:", "--client-cert:", "config: PeerTLS:", "--peer-cert:", "(or set Insecure)", "(or pass --insecure)",
 		"InitialCluster", "--initial-cluster", "set Standalone", "pass --standalone", "Standalone", "--standalone", "AutoInit", "--auto-init",
 	}

@@ -53,6 +53,21 @@ func TestServeReadsTheArbiter(t *testing.T) {
 	}
 }
 
+func TestLeaseNeedsNoOtherFlagAndSharesThePeerPort(t *testing.T) {
+	kubetest.Start(t, "billing").Setenv()
+	for flag, want := range map[string]string{"--zone=a": "", "--listen-client=127.0.0.1:7002": "127.0.0.1:7002"} {
+		s, cmd := new(Server), new(cobra.Command)
+		s.Register(cmd)
+		if err := cmd.ParseFlags([]string{"--arbiter=kubernetes:billing", flag}); err != nil {
+			t.Fatal(err)
+		}
+		s.shareClientPort(cmd)
+		if cfg, err := s.config(io.Discard); err != nil || cfg.ListenClient != want {
+			t.Errorf("with %s, the client port is %q: %v", flag, cfg.ListenClient, err)
+		}
+	}
+}
+
 func TestMisspelledVariableIsNamedBeforeTheErrorThatItCauses(t *testing.T) {
 	t.Setenv("RAFTLOCK_JION", "a:1")
 	s := new(Server)

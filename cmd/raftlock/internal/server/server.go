@@ -50,12 +50,7 @@ func (s *Server) config(errOut io.Writer) (cfg embed.Config, err error) {
 	for _, warning := range settings.Warnings() { // first, because one may explain an error below
 		cfg.Logger.Warn(warning)
 	}
-	for _, f := range []struct{ flag, value string }{{"--name", cfg.Name}, {"--data-dir", cfg.DataDir}} {
-		if f.value == "" && (f.flag != "--name" || len(cfg.Join) == 0) {
-			return cfg, exit.Misuse("%s is required", f.flag)
-		}
-	}
-	if err := s.checkAddresses(); err != nil {
+	if err := cmp.Or(s.checkRequired(), s.checkAddresses()); err != nil {
 		return cfg, err
 	}
 	if s.cluster != "" {
@@ -140,7 +135,7 @@ func (s *Server) trustsClients() bool {
 
 // Run runs the member until it fails, or the command's context ends.
 func (s *Server) Run(cmd *cobra.Command, _ []string) error {
-	s.applyJoin(cmd)
+	s.shareClientPort(cmd)
 	cfg, err := s.config(cmd.ErrOrStderr())
 	if err != nil {
 		return err

@@ -33,3 +33,16 @@ func TestCallsTellWhyThereIsNoCluster(t *testing.T) {
 		}
 	})
 }
+
+// Instances with empty disks cannot tell a first start from the loss of all disks.
+func TestNoClusterMayAlsoBeALostOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, "a")
+		_, err := s.start("a").Backend().Health(s.within(time.Second), &client.HealthRequest{})
+		for _, advice := range []string{"if this is the first start", "if all their disks are lost, restore a backup", "--pause"} {
+			if err == nil || !strings.Contains(err.Error(), advice) {
+				t.Errorf("the status lacks %q: %v", advice, err)
+			}
+		}
+	})
+}

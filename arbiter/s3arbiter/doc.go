@@ -1,0 +1,16 @@
+// Package s3arbiter keeps the arbiter's record in one object of an S3 bucket, for a service that has no SQL
+// database. It is a separate module, so that raftlock does not depend on the AWS SDK.
+//
+//	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, "uploads", "raftlock/tusd")}
+//
+// The instances need no other setting. They find and trust each other through the object, so whoever
+// can write it can join the cluster. Keep it outside the prefix of objects that your users can name.
+//
+// The client needs s3:GetObject and s3:PutObject for the key and for the key with ".check" appended,
+// and s3:ListBucket for the bucket. The server must have conditional writes, and read what was last written.
+//
+// The [guide] has a complete program, the costs, and the bucket's settings. We test with MinIO and
+// SeaweedFS. We have not run Amazon's own S3.
+//
+// [guide]: https://github.com/raftlock/raftlock/blob/main/docs/guides/without-sql.md
+package s3arbiter

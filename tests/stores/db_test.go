@@ -258,6 +258,11 @@ func checkChangeBeforeBegin(t *testing.T, s *shop) {
 	must(t, s.Tx(s.ctx, "b", 3, nothing))
 	network.beforeBegin = func() { must(t, s.Tx(s.ctx, "b", 4, nothing)) }
 	wantErr(t, slow.And("b").Tx(s.ctx, "a", 3, s.never), fence.ErrStale)
+
+	many := lockNames("c", 20)
+	must(t, s.And(many...).Tx(s.ctx, "c", 5, nothing))
+	network.beforeBegin = func() { must(t, s.Tx(s.ctx, many[7], 6, nothing)) }
+	wantErr(t, slow.And(many...).Tx(s.ctx, "c", 5, s.never), fence.ErrStale)
 }
 
 func checkSeveralNames(t *testing.T, s *shop) {

@@ -120,12 +120,6 @@ func checkManyNamesWait(t *testing.T, s *shop) {
 	inParallel(func(i int) {
 		wantErr(t, many.Tx(s.ctx, fmt.Sprint("step/", i), 10, func(*sql.Tx) error { all.Done(); all.Wait(); return nil }), nil)
 	})
-
-	network := &faulty{inner: s.pool.Driver(), source: s.source}
-	pool := sql.OpenDB(network)
-	defer pool.Close()
-	network.beforeBegin = func() { must(t, s.Tx(s.ctx, one, 11, nothing)) }
-	wantErr(t, s.newDB(pool, fence.WithIsolation(s.level)).And(locks...).Tx(s.ctx, locks[0], 10, s.never), fence.ErrStale)
 }
 
 func checkManyNamesOverlap(t *testing.T, s *shop) {

@@ -39,6 +39,7 @@ func TestHealing(t *testing.T) {
 		{"the old cluster is hidden", true, hideOldCluster},
 		{"the secret is rotated", false, rotateSecret},
 		{"all are killed", true, func(f *fleet) { replaceVoters(f, 3) }},
+		{"the only one is killed, with a grace and a TTL of 10 s", false, replaceOnlyVoterQuickly},
 		{"two of three are killed", false, func(f *fleet) { replaceVoters(f, 2) }},
 		{"finished work after a kill of all", false, func(f *fleet) { rememberWork(f, false) }},
 		{"finished work after a scale to zero", false, func(f *fleet) { rememberWork(f, true) }},
@@ -135,6 +136,15 @@ func replaceVoters(f *fleet, n int) {
 			f.t.Errorf("%s had the only log, but another instance has taken over", survivor.name)
 		}
 	}
+}
+
+// replaceOnlyVoterQuickly has the last row of the guide for one replica.
+func replaceOnlyVoterQuickly(f *fleet) {
+	f.grace, f.ttl = 10*time.Second, 10*time.Second
+	only := f.startAtWork(1)
+	killed := time.Now()
+	f.kill(only...)
+	f.serves(f.start(1)[0], "the only one killed", killed, 30*time.Second)
 }
 
 func killOneOfTwo(f *fleet, victim int) {

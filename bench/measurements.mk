@@ -12,6 +12,11 @@ one-call-table: ## the same and more, with embed.Run, no setting and a network n
 	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \
 		$(MAKE) arbiter-table ARGS='-arbiter.hosts -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" $(ARGS)'; fi
 
+.PHONY: bucket-table
+bucket-table: ## the main rows of one-call-table with a bucket as the arbiter (root; S3=minio or weed, from PATH; 4 minutes)
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestHealingWithABucket$$' -exec "unshare --net env RAFTLOCK_OWN_NETWORK=1" . \
+		-arbiter.hosts -arbiter.bucket $(or $(S3),minio) $(ARGS)
+
 .PHONY: arbiter-cost
 arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 24 minutes)
 	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 40m -run '^TestArbiterCost$$' . -servers -arbiter.cost 5m

@@ -13,5 +13,6 @@ git archive "$from" | tar -x -C "$old"
 service=$old/tests/stores/internal/service
 rm -rf "$service"
 cp -R tests/stores/internal/service "$service"
+rm "$service/bucket.go" # COMMIT may lack that module
 "$GO" -C "$service" build -o "$old/service"
 "$GO" -C tests/stores test -vet=off -count=1 -v -timeout 20m -run '^TestArbiterUpgrade$' . -servers -arbiter.old "$old/service" "$@"

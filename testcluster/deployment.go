@@ -81,11 +81,13 @@ type Deployment struct {
 	serve    func(context.Context, *Instance) error // nil without Serve
 
 	// See deploymentHooks.
-	hidesPrimary bool
-	keepsLives   bool
-	hasMarkFiles bool
-	clusterName  string
-	sign         mandate.Signer
+	hidesPrimary   bool
+	keepsLives     bool
+	hasMarkFiles   bool
+	keepsAddresses bool
+	openStore      func() arbiter.PrimaryStore
+	clusterName    string
+	sign           mandate.Signer
 
 	mu          sync.Mutex
 	listed      map[string]listing // by address
@@ -203,7 +205,7 @@ func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(
 // RestartEmpty is like Restart, but with an empty disk.
 func (d *Deployment) RestartEmpty(old *Instance) *Instance {
 	disk := d.newDisk(old.disk.ephemeral)
-	disk.LateMark = old.disk.LateMark
+	disk.LateMark, disk.host = old.disk.LateMark, old.disk.host
 	return d.start(old.Name(), old.zone, disk)
 }
 
@@ -212,7 +214,10 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		d.tb.Fatalf("testcluster: instance %s is already running", name)
 	}
 	d.started++
-	host := fmt.Sprintf("i%04d", d.started)
+	if disk.host == "" || !d.keepsAddresses {
+		disk.host = fmt.Sprintf("i%04d", d.started)
+	}
+	host := disk.host
 	addr := host + ".invalid:7101"
 	i := &Instance{zone: zone, disk: disk, transport: d.network.Transport(addr), warp: clock.NewWarp(), recorder: d.recorder}
 	i.process = new(newProcess(i.warp.Clock()))
@@ -243,6 +248,9 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		if d.hidesPrimary {
 			cfg.Arbiter = struct{ arbiter.Store }{cfg.Arbiter}
 		}
+	}
+	if d.openStore != nil {
+		d.useStore(i, &cfg)
 	}
 	if d.keepsLives {
 		d.beginLife(i, &cfg)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 )
@@ -31,6 +32,10 @@ func (d deploymentHooks) UseSettings(clusterName, text string) {
 }
 
 func (d deploymentHooks) UseMarkFiles() { d.hasMarkFiles = true }
+
+func (d deploymentHooks) UseStore(open func() arbiter.PrimaryStore) { d.openStore = open }
+
+func (d deploymentHooks) KeepAddresses() { d.keepsAddresses = true }
 
 func (d deploymentHooks) SplitPrimary() { d.arbiter.change(func() { d.arbiter.isSplit = true }) }
 

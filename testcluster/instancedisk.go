@@ -14,6 +14,7 @@ type instanceDisk struct {
 	process process // that has the disk now
 
 	ephemeral bool
+	host      string     // that has last used it
 	lives     []lifeFile // of this boot
 }
 

@@ -32,10 +32,14 @@ func (f *fleet) connectToDatabase(p *pod) []string {
 			ip = routerIP
 		}
 		l := listenAt(f.t, ip+":0")
-		p.cleanUp = append(p.cleanUp, startProxy(l, "unix", filepath.Join(f.dir, "server"), func(net.Conn) func() flow {
+		network, server := "unix", filepath.Join(f.dir, "server")
+		if f.driver == "s3" {
+			network, server = "tcp", f.bucketAddress()
+		}
+		p.cleanUp = append(p.cleanUp, startProxy(l, network, server, func(net.Conn) func() flow {
 			return func() flow { return flow(p.database.Load()) }
 		}))
-		source = fmt.Sprintf(map[string]string{"pgx": "postgres://postgres@%s/%s?sslmode=disable", "mysql": "root@tcp(%s)/%s"}[f.driver], l.Addr(), f.dbName)
+		source = fmt.Sprintf(map[string]string{"pgx": "postgres://postgres@%s/%s?sslmode=disable", "mysql": "root@tcp(%s)/%s", "s3": "http://%s/%s"}[f.driver], l.Addr(), f.dbName)
 	}
 	return []string{"DRIVER=" + f.driver, "DATABASE=" + source, "ARBITER=" + f.record}
 }
@@ -82,7 +86,11 @@ type storedRecord struct {
 func (f *fleet) stored() (r storedRecord) {
 	f.t.Helper()
 	var text []byte
-	f.query("SELECT record FROM raftlock_arbiter WHERE name = '"+f.record+"'", &text)
+	if f.driver == "s3" {
+		text = f.recordInBucket()
+	} else {
+		f.query("SELECT record FROM raftlock_arbiter WHERE name = '"+f.record+"'", &text)
+	}
 	must(f.t, json.Unmarshal(text, &r))
 	r.size = len(text)
 	return r

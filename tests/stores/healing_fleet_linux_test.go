@@ -32,6 +32,7 @@ type fleetConfig struct {
 	program        string
 	driver         string
 	socket, dbName string // of the database server
+	bucketURL      string // of the server, with the driver "s3"
 	grace, ttl     time.Duration
 	timed          bool // a limit that is missed fails the test
 
@@ -78,11 +79,16 @@ func newFleetConfig(t *testing.T) fleetConfig {
 		needRouter(t)
 	}
 	cfg := fleetConfig{driver: "pgx", socket: socketOfPostgreSQL(startPostgreSQL(t)), dbName: "postgres", grace: 30 * time.Second, ttl: defaultTTL, timed: true}
-	cfg.program = filepath.Join(t.TempDir(), "service")
-	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", cfg.program, "./internal/service").CombinedOutput(); err != nil {
+	cfg.program = buildService(t)
+	return cfg
+}
+
+func buildService(t *testing.T) (program string) {
+	program = filepath.Join(t.TempDir(), "service")
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", program, "./internal/service").CombinedOutput(); err != nil {
 		t.Fatalf("build the service: %v\n%s", err, out)
 	}
-	return cfg
+	return program
 }
 
 func newFleet(t *testing.T, cfg fleetConfig) *fleet {
@@ -95,7 +101,9 @@ func newFleet(t *testing.T, cfg fleetConfig) *fleet {
 		_, f.advertisedPort, _ = net.SplitHostPort(testport.Reserve(t))
 		_, f.listenedPort, _ = net.SplitHostPort(testport.Reserve(t))
 	}
-	f.useServer(cfg.socket)
+	if cfg.socket != "" {
+		f.useServer(cfg.socket)
+	}
 	file, err := os.Create(filepath.Join(f.dir, "events"))
 	must(t, err)
 	f.events = &eventFile{t: t, reader: bufio.NewReader(file)}

@@ -3,6 +3,7 @@ package clusterhooks
 import (
 	"time"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -28,6 +29,10 @@ type DeploymentHooks interface {
 	UseMarkFiles()
 	// BeginDrain tells a running instance of a shutdown, as embed.Run does when its context ends. Stop must follow.
 	BeginDrain(name string)
+	// UseStore gives each instance that starts from now on a real store from open, in place of the arbiter in memory.
+	UseStore(open func() arbiter.PrimaryStore)
+	// KeepAddresses lets Restart and RestartEmpty start an instance at its former address.
+	KeepAddresses()
 	// DiskOf returns the disk of a running instance. Read or change it only after the instance has ended.
 	DiskOf(name string) *Disk
 }

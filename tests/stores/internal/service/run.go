@@ -18,6 +18,9 @@ import (
 
 func init() { runInOneCall = (*service).run }
 
+// openArbiter takes the variables DRIVER, DATABASE and ARBITER.
+var openArbiter = arbiter.OpenSQL
+
 // run has no setting but the database. Tests add others with the variables that embed.Run reads.
 // After a signal, the commands go on for DRAIN.
 func (s *service) run() error {
@@ -34,7 +37,7 @@ func (s *service) run() error {
 	}()
 
 	cfg := embed.Config{
-		Arbiter: arbiter.OpenSQL(os.Getenv("DRIVER"), os.Getenv("DATABASE"), os.Getenv("ARBITER")),
+		Arbiter: openArbiter(os.Getenv("DRIVER"), os.Getenv("DATABASE"), os.Getenv("ARBITER")),
 		Logger:  slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	}
 	return embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {

@@ -155,7 +155,7 @@ func advice(err error, dialect fence.Dialect) string {
 	case dialect == 0:
 		return ""
 	case isMissingTable(err), matches(err, "42703", "42601", "42883", "Error 1054", "Error 1064", "Error 1170", "Error 1273", "Error 1305",
-		"no such column", "no such function", "unrecognized token"):
+		"no such column", "no such function", "unrecognized token", `near "SHOW"`):
 		return fmt.Sprintf("check that the database is %v, and that the table has the columns of arbiter.Schema: ", dialect)
 	}
 	return ""

@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -8,6 +9,14 @@ import (
 
 	"github.com/raftlock/raftlock/internal/testutil/released"
 )
+
+func TestReleasedRowOfAServiceIsOurs(t *testing.T) {
+	released.Each(t, "service.sql", func(t *testing.T, file string) {
+		if ours := fmt.Sprintf("('%s', %d)", serviceRow("report"), serviceID("shop")); !strings.Contains(string(released.Read(t, file)), ours) {
+			t.Errorf("we store %s", ours)
+		}
+	})
+}
 
 // CreateTable alters no table, so ours must have the columns of each release's. The module tests/stores runs those scripts.
 func TestReleasedTablesHaveOurColumns(t *testing.T) {

@@ -537,7 +537,7 @@ func checkNoMultixacts(t *testing.T, s *shop) {
 }
 
 func checkFixture(t *testing.T, s *shop) {
-	for _, release := range []string{"tables-version1", "73c13c20"} {
+	for _, release := range []string{"tables-version1", "73c13c20", "a8afdbf4"} {
 		s.restoreFences(release)
 		fenced := s.with()
 		must(t, fenced.CreateTable(s.ctx))

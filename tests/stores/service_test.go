@@ -133,8 +133,8 @@ func checkServicesRace(t *testing.T, s *shop) {
 
 // checkServiceOfVersion1 reads the row of a service as it was first stored.
 func checkServiceOfVersion1(t *testing.T, s *shop) {
-	s.restoreFences("73c13c20")
-	s.runScript("tables-version1/service")
+	s.restoreFences("a8afdbf4")
+	s.runScript("a8afdbf4/service")
 	wantErr(t, s.Tx(ofService{s.ctx, "mail"}, "report", realToken+1, s.never), fence.ErrOtherService)
 	must(t, s.Tx(ofService{s.ctx, "shop"}, "report", realToken+1, nothing))
 	s.wantRows("raftlock_fences", 2)

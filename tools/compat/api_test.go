@@ -24,7 +24,7 @@ func TestAPI(t *testing.T) {
 }
 
 // announced has the breaks for which the changelog gives an upgrade step.
-var announced = map[string]bool{"arbiter.Primary.Time: removed": true, "arbiter.Primary.Started: removed": true}
+var announced = map[string]bool{}
 
 func compareAPI(t *testing.T, fixture string, current map[string]*types.Package) {
 	for _, file := range glob(t, unpack(t, fixture), "*") {

@@ -9,7 +9,7 @@ import (
 
 // examples are git pathspecs: the examples, and the packages and pages that their tests need.
 var examples = []string{
-	"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", ":!internal/*_test.go",
+	"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/remote.md", ":!internal/*_test.go",
 	":!examples/nightly/*_test.go", // it needs the release's own server packages, so this example is only compiled
 	":!examples/service",           // it needs SQL drivers, which this module lacks
 }
@@ -23,8 +23,7 @@ func TestExamples(t *testing.T) {
 	}
 	dir := filepath.Join(scratch, "user")
 	check(t, os.Rename(unpack(t, fixture), dir))
-	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/",
-		`errors.New("the work has run")`, `client.Permanent(errors.New("the work has run"))`) // the changelog's upgrade step for Lead
+	paths := strings.NewReplacer(module+"/internal/", user+"/internal/", `"../../cmd/`, `"`+module+"/cmd/")
 	check(t, filepath.WalkDir(dir, func(file string, _ os.DirEntry, err error) error {
 		if filepath.Ext(file) == ".go" {
 			write(t, file, paths.Replace(read(t, file)))

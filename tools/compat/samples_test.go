@@ -10,7 +10,7 @@ import (
 // sampled are the packages that keep samples of their formats in testdata/COMMIT.
 // Each has a file of its name in testdata/recorders, and tests named TestReleased….
 var sampled = []string{
-	"./internal/base/secret", "./internal/jobrecord", "./internal/serve/httpapi",
+	"./internal/adapter/walstore", "./internal/base/secret", "./internal/jobrecord", "./internal/serve/httpapi",
 	"./internal/join/bootstrap", "./internal/join/instance", "./internal/join/mandate", "./internal/join/workcopy",
 	"./fence", "./schedule",
 }

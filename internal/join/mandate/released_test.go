@@ -9,6 +9,20 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
+func TestReleasedLateMarkClosesItsRecord(t *testing.T) {
+	released.Each(t, "latemark.json", func(t *testing.T, file string) {
+		released.RoundTrip(t, file, new(LateMark))
+		m := ReadLateMark(released.Read(t, file))
+		if m == nil || !m.Follows(lastWrite()) {
+			t.Fatalf("the mark %+v does not follow the last write", m)
+		}
+		r, err := OpenRecord(m.Sealed, signerOf(t, fixtureSecret))
+		if err != nil || !reflect.DeepEqual(r.Closed, someClosing.Closed) || r.Tokens != someClosing.LastToken || r.Commit != someClosing.Index {
+			t.Errorf("the mark has %+v, %v", r, err)
+		}
+	})
+}
+
 func TestReleasedRecordKeepsItsApplications(t *testing.T) {
 	released.Each(t, "applications.json", func(t *testing.T, file string) {
 		released.RoundTrip(t, file, &struct {

@@ -12,6 +12,18 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/released"
 )
 
+// So a takeover with an older log knows which records were removed.
+func TestReleasedRowsSayThatTheyAreComplete(t *testing.T) {
+	takeover := NewStored(1<<63+11, Reference(21, 1000))
+	takeover.IsOwn = true
+	for _, file := range []string{"row-0.json", "row-1.json"} {
+		takeover.Add(released.Read(t, "testdata/a8afdbf4/"+file), signer("ours"))
+	}
+	if older, same := takeover.Remaining(21, 21), takeover.Remaining(21, 22); len(older) != 80 || same != nil {
+		t.Errorf("%d records remain for an older log, and %d for an equal one", len(older), len(same))
+	}
+}
+
 func TestReleasedRowsAreReadWhole(t *testing.T) {
 	const record, writtenAt = 1<<63 + 11, command.Time(1000)
 	var want []fsm.Record

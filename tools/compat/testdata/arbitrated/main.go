@@ -92,11 +92,14 @@ func runJob(c client.Client) {
 	fenced := fence.NewDB(db, fence.SQLite)
 	check(fenced.CreateTable(context.Background()))
 	ctx, stop := context.WithCancel(context.Background())
-	_ = schedule.Run(ctx, c, "report", "*/2 * * * * *", func(ctx context.Context, due time.Time, token int64) error {
+	err := schedule.Run(ctx, c, "report", "@every 2s", func(ctx context.Context, due time.Time, token int64) error {
 		defer stop()
 		must(fenced.Once(ctx, "report", token, due, nothing))
 		return nil
 	}, schedule.WithLock(client.WithTTL(3*time.Second)))
+	if ctx.Err() == nil {
+		log.Fatal(err)
+	}
 }
 
 func nothing(*sql.Tx) error { return nil }
@@ -120,6 +123,9 @@ func describeFence(c client.Client) string {
 	}
 	fenced, found := fence.NewDB(db, fence.SQLite), []string{}
 	check(fenced.CreateTable(context.Background()))
+	if db.QueryRow("SELECT token FROM raftlock_fences WHERE token < 0").Scan(new(int64)) == nil {
+		found = append(found, "name has a service") // the new holder below must pass for it
+	}
 	if errors.Is(fenced.Tx(context.Background(), "report", stored-1, nothing), fence.ErrStale) {
 		found = append(found, "old token is stale")
 	}

@@ -10,7 +10,7 @@ func samples(*testing.T) map[string][]byte {
 	text := New()
 	keys := orPanic(Parse(text))
 	client := orPanic(keys.Client("billing", time.Now().Add(time.Hour)))
-	newcomer := orPanic(NewRecipient())
+	newcomer := orPanic(NewRecipient(false))
 	return map[string][]byte{
 		"handover.json": orPanic(json.Marshal(map[string][]byte{
 			"private": orPanic(newcomer.key.Bytes()), "public": newcomer.PublicKey(), "fingerprint": keys.Fingerprint(),

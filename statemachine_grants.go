@@ -162,7 +162,10 @@ func (t *table) expire(l *openLock, g *lockRecord, due command.Time) (promoted i
 // endGrant ends a grant, and promotes waiters. It returns their number. Waiters that expire at or before due are
 // removed instead.
 func (t *table) endGrant(l *openLock, g *lockRecord, how fsm.EndKind, due command.Time) (promoted int) {
-	held := max(0, t.wall-g.since) // only for statistics, because it may compare the wall clocks of two leaders
+	held := max(0, t.wall-g.since)             // only for statistics, because it may compare the wall clocks of two leaders
+	if how == fsm.Released && l.waiters == 0 { // the release may have waited for another entry, and blocked nobody meanwhile
+		held = max(0, held-int64(t.now-due)/1000)
+	}
 	t.endedGrants = append(t.endedGrants, fsm.End{
 		Lock: l.id, Owner: g.owner, Token: g.version, Held: held, How: how,
 		Unclaimed: g.flags&lockUnclaimed != 0, AwaitedShare: l.waiters > 0 && l.shared(),

@@ -29,6 +29,7 @@ func (r *Replica) propose() {
 // mayPropose has the rules of group commit. A batch goes out when nothing is in flight,
 // so a lone caller waits for nobody. While something is in flight, calls gather, and
 // only a full batch goes out, unless the members are distant: see nextPartialBatch.
+// An ordered release waits a moment for company: see releaseDelay.
 func (r *Replica) mayPropose() bool {
 	p, l := &r.proposals, &r.leader
 	switch {
@@ -39,7 +40,8 @@ func (r *Replica) mayPropose() bool {
 	case !l.serving() || l.handingOver && !l.stampWanted:
 		return false
 	case len(p.flight) == 0:
-		return p.waiting() > 0 || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now() || r.nextForgetting() <= r.clock.now()
+		callsWait := p.waiting() > 0 && r.releaseDelay() == 0
+		return callsWait || l.stampWanted || r.endIsDue() || r.regularStamp() <= r.clock.now() || r.nextForgetting() <= r.clock.now()
 	case len(p.flight) >= maxInflight:
 		return false
 	}

@@ -32,6 +32,8 @@ type Call struct {
 	Change      *membership.Request // nil if the call does not change the members
 	// Forced marks a forced release. It must not outlive its caller, who may have lost the permission.
 	Forced bool
+	// Early marks a release that counts as queued once the leader has ordered it; see orderReleases.
+	Early bool
 	// Refusal is what this member's limits say against cmd. It counts only if this
 	// member leads.
 	Refusal *failure.Failure
@@ -67,6 +69,7 @@ type Call struct {
 
 	lane    lane
 	stage   stage
+	ordered bool            // a release whose caller has gone on: it is proposed even if that leaves
 	asked   bool            // an Acquire that a round of reads did not refuse
 	claims  bool            // an Acquire that the table awaits: it passes the other acquires
 	probe   uint64          // a removal: the entry that the members who stay must have written
@@ -164,11 +167,17 @@ func (c *Call) chargeHold(now time.Time) {
 }
 
 // take marks the call as proposed or sent. False means that its caller has left.
-func (c *Call) take() bool { return c.state.CompareAndSwap(callWaits, callTaken) }
+func (c *Call) take() bool { return c.state.CompareAndSwap(callWaits, callTaken) || c.ordered }
 
 // untake undoes take for a call that certainly had no effect. False means that its
 // caller has left.
-func (c *Call) untake() bool { return c.state.CompareAndSwap(callTaken, callWaits) }
+func (c *Call) untake() bool { return c.state.CompareAndSwap(callTaken, callWaits) || c.ordered }
+
+// wasToldOrdered reports whether the caller of a release has heard from a leader that it may go on.
+func (c *Call) wasToldOrdered() bool { return c.ordered || c.Early && c.toldQueued }
+
+// isUnwanted reports whether the call need not be proposed, because its caller has left.
+func (c *Call) isUnwanted() bool { return c.IsCancelled() && !c.ordered }
 
 // goesFirst reports whether a call comes first in its entry. Such a call also bounds
 // the stamps of entries that leave it behind: they must not expire a lock whose
@@ -250,11 +259,11 @@ func (m moment) tooLate(c *Call) bool { return c.lane != laneNone && m.now.Sub(c
 // tooLateAtLeader is tooLate for a call that waits for its batch. A renewal is kept until it is
 // overdue: it may have arrived before its lock's end, and a retry could arrive after it.
 func (m moment) tooLateAtLeader(c *Call) bool {
-	return m.tooLate(c) && (c.Cmd.Kind != command.Renew || m.overdue(c))
+	return m.tooLate(c) && !c.ordered && (c.Cmd.Kind != command.Renew || m.overdue(c))
 }
 
 // givenUp reports whether a call that waits to be proposed never will be.
-func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.IsCancelled() }
+func (m moment) givenUp(c *Call) bool { return m.tooLate(c) || c.isUnwanted() }
 
 // overdue reports whether a call has waited too long for its answer.
 func (m moment) overdue(c *Call) bool {

@@ -18,7 +18,8 @@
 // A part owns its state, and knows neither the replica nor another part. It returns the
 // calls that it is done with. The replica connects the parts to raft.
 //
-// clustertime.go explains why no lock expires early.
+// clustertime.go explains why no lock expires early, and ordered.go why the caller of a release may
+// go on before its commit.
 //
 // # Where we rely on more than raft promises
 //

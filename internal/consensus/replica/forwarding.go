@@ -48,6 +48,7 @@ func (r *Replica) Receive(arrived time.Time, from, session uint64, m frame.Forwa
 			c = new(Call)
 		}
 		c.Cmd, c.from, c.session, c.id, c.Patience = m.Cmd, from, session, m.ID, HoldLimit+r.Allowance()
+		c.Early = m.Early && m.Cmd.Kind == command.Release && !isForced(&m)
 		if c.Cmd.Kind == command.Detach {
 			c.Patience = r.unheardPatience()
 		}
@@ -143,6 +144,10 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 	}
 	switch m.Kind {
 	case frame.Queued:
+		if c.Early { // it stays under way, and is repeated like any release if this leader is lost
+			c.tellQueued()
+			return
+		}
 		if c.stage == stageForwarded {
 			r.intake.uncount(c)
 			r.forwards.queued(c)

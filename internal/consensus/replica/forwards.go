@@ -68,7 +68,7 @@ func (f *forwards) send(leader, term uint64, now time.Time, out *Output) (exits 
 			c.arrived = now // it may have been held; what a grant has left counts from here
 			f.calls[c.id] = c
 			sent.add(c, 1)
-			m := frame.Forward{Kind: frame.Call, ID: c.id, Cmd: c.Cmd}
+			m := frame.Forward{Kind: frame.Call, ID: c.id, Cmd: c.Cmd, Early: c.Early}
 			if c.Change != nil {
 				m = frame.Forward{Kind: frame.Change, ID: c.id, Change: c.Change}
 			}

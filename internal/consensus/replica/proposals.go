@@ -40,6 +40,9 @@ type proposals struct {
 	last    command.Time // the last stamp of this term
 	refused bool         // raft took no proposal; the next tick tries again
 
+	hasOrdered  bool   // first has an ordered release
+	orderedUpTo uint64 // the last entry with one
+
 	commitTime time.Duration // from the proposal of the last applied batch until it was applied
 
 	spare []*batch // for reuse
@@ -56,13 +59,14 @@ type batch struct {
 	settles     uint64  // the last promotion that was applied before this entry was proposed
 	handsOver   bool    // the leadership is transferred once this entry is applied
 	hasFirst    bool    // it has a renewal or release
+	hasOrdered  bool    // it has an ordered release
 }
 
 func (p *proposals) add(c *Call) {
 	c.stage = stageQueued
 	switch {
 	case c.goesFirst():
-		p.first = append(p.first, c)
+		p.first, p.hasOrdered = append(p.first, c), p.hasOrdered || c.ordered
 	case c.claims:
 		p.claims = append(p.claims, c)
 	default:
@@ -141,6 +145,7 @@ func (p *proposals) fill(m moment, clock *clusterClock, limits *Limits) (b *batc
 		f.takeAll(&p.first)
 	}
 	f.takeOthers()
+	p.hasOrdered = p.hasOrdered && slices.ContainsFunc(p.first, func(c *Call) bool { return c.ordered })
 	p.stamp(f.b, clock)
 	return f.b, f.late
 }
@@ -211,6 +216,7 @@ func (p *proposals) stamp(b *batch, clock *clusterClock) {
 func (b *batch) add(c *Call, limits *Limits) int {
 	c.stage = stageProposed
 	b.calls, b.hasFirst = append(b.calls, c), b.hasFirst || c.goesFirst()
+	b.hasOrdered = b.hasOrdered || c.ordered
 	b.entry.Commands = append(b.entry.Commands, c.Cmd)
 	cmd := &b.entry.Commands[len(b.entry.Commands)-1]
 	limits.resolve(cmd)
@@ -259,6 +265,9 @@ func (p *proposals) placed(entries []*raftpb.Entry, term uint64) {
 		awaitsIndex := next < len(p.flight) && p.flight[next].term == term
 		if awaitsIndex && e.GetTerm() == term && holdsBatch(e) {
 			p.flight[next].index = e.GetIndex()
+			if p.flight[next].hasOrdered {
+				p.orderedUpTo = e.GetIndex()
+			}
 			next++
 		}
 	}
@@ -335,7 +344,7 @@ func (p *proposals) failFlight(f *failure.Failure) (exits []exit) {
 }
 
 func (p *proposals) dropLate(m moment) (late []*Call) {
-	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.IsCancelled() })
+	late = dropIf(&p.first, nil, func(c *Call) bool { return m.tooLateAtLeader(c) || c.isUnwanted() })
 	late = dropIf(&p.claims, late, m.givenUp)
 	return dropIf(&p.queue, late, m.givenUp)
 }
@@ -352,6 +361,7 @@ func (p *proposals) stepDown(m moment) (exits []exit) {
 		}
 	}
 	p.first, p.claims, p.queue, p.departures, p.last = nil, nil, nil, nil, 0
+	p.hasOrdered, p.orderedUpTo = false, 0
 	return exits
 }
 

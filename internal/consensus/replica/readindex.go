@@ -15,8 +15,10 @@ import (
 // mayStartReads reports whether a round may begin. A leader waits for its no-op. Until that is
 // committed, raft keeps every question, also those that are given up. And it would answer a single
 // voter at once, although a crash may have lowered its commit index.
+// A leader also waits until each ordered release has its entry, because readIndex must know that.
 func (r *Replica) mayStartReads() bool {
-	return r.reads.mayStart() && (!r.leads() || r.leader.stage != leaderNone)
+	leaderMayAsk := r.leader.stage != leaderNone && !r.proposals.hasOrdered
+	return r.reads.mayStart() && (!r.leads() || leaderMayAsk)
 }
 
 // startReads begins a round for the reads that wait.
@@ -116,7 +118,7 @@ func (r *Replica) asksFirst(c *Call) bool {
 		return false
 	case c.Cmd.Attempt > 1:
 		return c.Cmd.Request == ""
-	case !r.leader.serving():
+	case !r.leader.serving(), r.proposals.holdsOrdered(c.Cmd.Lock):
 		return false
 	}
 	_, refused := r.table.Refuses(&c.Cmd, r.clock.now())

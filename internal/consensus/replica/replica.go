@@ -382,6 +382,7 @@ func (r *Replica) Advance(emit func(*Output)) error {
 	}
 	r.campaignEarly()
 	r.forwardCalls()
+	r.orderReleases()
 	r.propose()
 	r.processChanges()
 	r.startReads()
@@ -443,7 +444,7 @@ func (r *Replica) drain() error {
 		}
 		for _, rs := range rd.ReadStates {
 			if len(rs.RequestCtx) == 8 {
-				r.reads.confirm(binary.BigEndian.Uint64(rs.RequestCtx), rs.Index, 0)
+				r.reads.confirm(binary.BigEndian.Uint64(rs.RequestCtx), r.readIndex(rs.Index), 0)
 			}
 		}
 		for _, m := range holdVoteRequests(rd.Messages) {

@@ -29,6 +29,8 @@ func (r *Replica) route(c *Call) {
 	switch {
 	case c.Change != nil && r.outlivedItsLeader(c.Change):
 		r.answer(c, Reply{Failure: notNow("the leader has changed")})
+	case c.wasToldOrdered(): // its caller must learn that the lock may have looked held
+		r.answer(c, Reply{Failure: failure.LeaderLost})
 	case r.leads():
 		r.enqueue(c)
 	case c.from != 0:

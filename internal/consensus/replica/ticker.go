@@ -59,6 +59,9 @@ func (r *Replica) nextDuty(wait time.Duration) time.Duration {
 	if left, ok := r.nextPartialBatch(); ok {
 		wait = min(wait, left)
 	}
+	if left := r.releaseDelay(); left > 0 {
+		wait = min(wait, left)
+	}
 	if !r.early.next.IsZero() {
 		wait = min(wait, r.early.next.Sub(r.now))
 	}

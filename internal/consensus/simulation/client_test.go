@@ -255,8 +255,19 @@ func (s *sim) loseWaiters(lock string) {
 
 func (c *simClient) release(lock string, token int64, then func()) {
 	r := c.run(history.Op{Call: history.Release, Lock: lock, Token: token}, command.Command{Kind: command.Release, Version: token})
-	r.then = then
+	r.then, r.early = then, token%2 == 0
 	r.try()
+}
+
+// ordered lets the client of an early release go on. The release is repeated as any other.
+func (r *simRun) ordered() {
+	if r.over || r.orderedAt != 0 {
+		return
+	}
+	then := r.then
+	r.orderedAt, r.then = r.c.s.now, func() {}
+	r.c.s.tally.Ordered++
+	then()
 }
 
 func (c *simClient) look(lock string, then func()) {
@@ -325,6 +336,10 @@ type simRun struct {
 	over    bool
 	call    *simCall
 	then    func()
+
+	early     bool          // a release whose client goes on when it is ordered
+	orderedAt time.Duration // when it did; else 0
+	tries     int
 }
 
 func (c *simClient) run(op history.Op, cmd command.Command) *simRun {
@@ -354,6 +369,11 @@ func (r *simRun) finish(outcome history.Outcome, code string) {
 	r.over = true
 	s, op := r.c.s, r.op()
 	op.Outcome, op.Code, op.To = outcome, code, s.now
+	if isUndelayed := r.tries == 1 && outcome != history.Unknown; r.orderedAt != 0 && isUndelayed { // no fault has delayed it, so the lock must have looked free since
+		if op.To = r.orderedAt; outcome != history.OK || op.Promoted {
+			s.fail("the ordered release of %s has ended with %v %s, promoted: %t", op.Lock, outcome, code, op.Promoted)
+		}
+	}
 	switch outcome {
 	case history.OK, history.Refused:
 		s.tally.Answers++
@@ -393,7 +413,14 @@ func (r *simRun) try() {
 	if r.cmd.Kind == command.Cancel && r.unsure && m != r.call.m {
 		r.c.strays = append(r.c.strays, r.call.ask())
 	}
-	c := &replica.Call{Cmd: r.cmd, Read: r.read, WithWaiters: r.read == replica.ReadLock, Done: make(chan struct{}, 1), Patience: replica.HoldLimit}
+	c := &replica.Call{Cmd: r.cmd, Read: r.read, WithWaiters: r.read == replica.ReadLock, Done: make(chan struct{}, 2), Patience: replica.HoldLimit}
+	if r.tries++; r.early && r.tries == 1 {
+		c.Early, c.OnQueued = true, func() {
+			if !r.c.cut && !r.c.deaf {
+				s.after(s.delay(), r.ordered)
+			}
+		}
+	}
 	limit := time.Second
 	if r.cmd.Wait {
 		waited := s.now - r.begun
@@ -646,15 +673,24 @@ func (k *simCall) arrive() {
 func (m *simMember) answer() {
 	kept := m.open[:0]
 	for _, k := range m.open {
-		if len(k.c.Done) == 0 {
+		if k.isAnswered() {
+			k.reply(m)
+		} else {
 			kept = append(kept, k)
-			continue
 		}
-		<-k.c.Done
-		k.reply(m)
 	}
 	clear(m.open[len(kept):])
 	m.open = kept
+}
+
+// isAnswered takes the tokens of the call.
+func (k *simCall) isAnswered() bool {
+	for len(k.c.Done) > 0 {
+		if <-k.c.Done; !k.c.TakeQueued() {
+			return true
+		}
+	}
+	return false
 }
 
 func (k *simCall) reply(m *simMember) {

@@ -187,8 +187,8 @@ func (p *simPlan) require(t *testing.T, seeds int, sum *simTally) {
 			t.Errorf("%q never happened", kind)
 		}
 	}
-	if sum.Gaps == 0 || sum.Installs == 0 || sum.Taken == 0 || sum.Handed == 0 {
-		t.Errorf("%d gaps between leaders, %d snapshots taken, %d installed, %d hand-overs", sum.Gaps, sum.Taken, sum.Installs, sum.Handed)
+	if sum.Gaps == 0 || sum.Installs == 0 || sum.Taken == 0 || sum.Handed == 0 || sum.Ordered == 0 {
+		t.Errorf("%d gaps between leaders, %d snapshots taken, %d installed, %d hand-overs, %d early releases", sum.Gaps, sum.Taken, sum.Installs, sum.Handed, sum.Ordered)
 	}
 	if sum.Shared == 0 {
 		t.Error("no lock had two holders")

@@ -59,6 +59,7 @@ type simTally struct {
 	Grants  int
 	Handed  int // grants to those who waited
 	Shared  int // grants and renewals beside an older holder
+	Ordered int // releases whose clients went on before the commit
 	Unknown int // operations without an answer
 
 	Renewals, Withdrawals, Enqueues int // those that the table made
@@ -79,6 +80,7 @@ func (t *simTally) add(o *simTally) {
 	t.Answers += o.Answers
 	t.Grants += o.Grants
 	t.Handed += o.Handed
+	t.Ordered += o.Ordered
 	t.Shared += o.Shared
 	t.Unknown += o.Unknown
 	t.Renewals += o.Renewals

@@ -24,7 +24,7 @@ const (
 	Change Kind = 8 // change the members for me, or lead elsewhere
 
 	// From the leader.
-	Queued Kind = 4 // the call's command waits in a lock's queue
+	Queued Kind = 4 // the call's command waits in a lock's queue, or its early release is ordered
 	Result Kind = 5 // the table's answer
 	Index  Kind = 6 // the answer to Read
 	Failed Kind = 7 // no answer of the table
@@ -46,6 +46,7 @@ type Forward struct {
 	Cmd       command.Command     // Call
 	Change    *membership.Request // Change
 	Term      uint64              // Call, Change: the sender's, if the call must not arrive late; else 0
+	Early     bool                // Call: the sender wants Queued for a release, as soon as that is ordered
 	How       Departure           // Leave
 	Result    command.Result      // Result
 	Remaining command.Span        // Result: of the grant, by the leader's clock
@@ -92,6 +93,9 @@ func appendForward(b []byte, m *Forward, v command.Format) []byte {
 	case Call:
 		open, at := codec.OpenMessage(b, 3)
 		b = codec.CloseMessage(v.AppendCommand(open, &m.Cmd), at)
+		if m.Early {
+			b = codec.PutUint(b, 7, 1)
+		}
 	case Change:
 		if m.Change.Transfer != "" {
 			return codec.PutBytes(b, 12, []byte(m.Change.Transfer))
@@ -153,8 +157,9 @@ func decodeForward(b []byte, v command.Format) (Forward, error) {
 	if err != nil {
 		return Forward{}, err
 	}
-	if m.IsCall() {
+	if m.IsCall() { // fields 7 and 8 mean something else in a call
 		m.Term, m.Index = m.Index, 0
+		m.Early, m.Timed = m.Timed && m.Kind == Call, false
 	}
 	return m, m.check()
 }

@@ -79,7 +79,8 @@ type RaftLockClient interface {
 	GetLocks(ctx context.Context, req *GetLocksRequest) (*GetLocksResult, error)
 
 	// Close closes the client. It always returns nil, and later calls fail with ErrClientClosed. It
-	// does not release any locks: they expire after their TTL.
+	// waits for the releases of Do that are not committed yet. It releases no other lock: those expire
+	// after their TTL.
 	//
 	// An in-process client lets calls in flight continue until their contexts end. A remote client
 	// fails them with ErrClientClosed, and also with ErrOutcomeUnknown if they may have been

@@ -116,6 +116,12 @@ func (c *clusterClient) OutageLog() *loglimit.Limiter { return &c.outageLog }
 // Releases implements callctx.Host.
 func (c *clusterClient) Releases() *callctx.Releases { return &c.releases }
 
+// Close first waits for the releases that are due, as the Close of a member does.
+func (c *clusterClient) Close() error {
+	c.releases.Await(nil)
+	return c.Client.Close()
+}
+
 // SetRetryPolicy governs the repeats of calls that begin after it.
 func (c *clusterClient) SetRetryPolicy(policy RetryPolicy) {
 	c.Policy.Store(retry.Policy(policy).Clone())

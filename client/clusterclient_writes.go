@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -112,10 +113,18 @@ func (c *clusterClient) confirm(ctx context.Context, lock *Lock, grant *grpcclie
 const maxReason = 2048
 
 func (c *clusterClient) Release(ctx context.Context, req *ReleaseRequest) (*ReleaseResult, error) {
+	if req != nil && earlyrelease.IsAsked(ctx) && c.MayStream(ctx) { // an interceptor must not see a call outlast Do
+		own := *req
+		owned.Strings(&own.LockID, &own.ClientID, &own.Reason)
+		return earlyrelease.Run(ctx, &c.releases, c.Clock(), &ReleaseResult{Released: true},
+			func(ctx context.Context) (*ReleaseResult, error) { return c.Release(ctx, &own) })
+	}
 	req, missing := input.Present(req)
 	answer, result := new(grpcclient.LockResult), new(ReleaseResult)
-	c.releases.Expect(result, nil)
-	defer c.releases.Done(result)
+	if hasHadAnAnswer := c.DefaultTTL() != 0; hasHadAnAnswer { // otherwise it holds no lock, and Close must not wait for an address that is wrong
+		c.releases.Expect(result, nil)
+		defer c.releases.Done(result)
+	}
 	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
 	f := c.callLock(ctx, "Release", cmp.Or(missing, checkRelease(req)), &grpcclient.LockRequest{
 		Request: callstream.Request{Kind: callstream.Release, LockID: req.LockID, ClientID: req.ClientID, Version: req.Version},

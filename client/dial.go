@@ -39,8 +39,11 @@ import (
 // calls, with an error that names both clusters. To use a new cluster at the same addresses, call
 // Dial again; see [ErrClusterReplaced].
 //
-// Close fails the calls in flight with [ErrClientClosed], withdraws those that have a RequestID and
-// may have been applied, and closes the connections. It returns within about three seconds.
+// Close first gives a run of a scheduled job or of [Once] the rest of its time to drain, by default
+// 20 s. It then waits up to 3 s for releases in progress, and for work under [Do], [Lead] or a mutex.Set
+// whose context is done. A lock that is still in use is left to expire. Close then fails the calls in
+// flight with [ErrClientClosed], withdraws those that have a RequestID and may have been applied, and
+// closes the connections. That takes another three seconds at most.
 //
 // If cfg is invalid, the error wraps [ErrInvalidArgument]. It also wraps a [*ValidationError] for
 // each invalid field, or the underlying error for TLS, TLSFiles or DialOptions.

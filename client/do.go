@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 )
 
 // Do acquires a lock, calls fn, and releases the lock when fn returns, panics or calls
@@ -26,6 +27,11 @@ import (
 // machine may not detect that, so also check whether your store rejected the token. If Do cannot
 // acquire the lock, it returns the error of Hold without calling fn. A failed release delays Do by
 // up to 5 s, but is not returned as an error. It is retried in the background; see [Held.Release].
+//
+// If fn succeeds, Do returns as soon as the leader has ordered the release before all later calls, so
+// it waits for only one round of replication. Whatever begins after that finds the lock free, unless
+// the leader crashes or is cut off just then. The client then repeats the release, so close the
+// client or the member before your program exits: that waits for the commit.
 func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx context.Context, token int64) error, opts ...HoldOption) error {
 	if fn == nil {
 		return badArgument("Do", "fn", nil, "must not be nil")
@@ -34,7 +40,29 @@ func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx contex
 	if err != nil {
 		return err
 	}
-	return withLoss(workUnder(ctx, h, fn))
+	return withLoss(workUnder(ctx, h, fn, awaitOrder))
+}
+
+// releaseWait says what a release waits for after work that has succeeded.
+type releaseWait uint8
+
+const (
+	awaitCommit releaseWait = iota
+	awaitOrder              // see package earlyrelease
+)
+
+// workUnder calls fn under a hold and releases it, also when fn panics. After an error, a panic or a
+// cancellation, the release always waits for its commit, because the process may be about to end.
+func workUnder(ctx context.Context, h *Held, fn func(context.Context, int64) error, wait releaseWait) (result, loss error) {
+	releases := h.lease.releases()
+	releases.Expect(h, &h.ctx)
+	defer releases.Done(h)
+	defer func() { _ = afterWork(ctx, h.lease.client, h.set.release) }() // it goes on after a failure
+	result, loss = fn(&h.ctx, h.Token()), h.set.loss()
+	if succeeded := result == nil && loss == nil && ctx.Err() == nil; succeeded && wait == awaitOrder {
+		ctx = earlyrelease.Allow(ctx)
+	}
+	return result, loss
 }
 
 // DoWithLock tries once to acquire a lock for ttl, calls fn, and releases the lock when fn returns,
@@ -174,7 +202,7 @@ func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, h
 	var set holderSet
 	var token int64
 	if own, ok := handle.(*lockHandle); ok {
-		set = holderSet{own.last()}
+		set, token = holderSet{own.last()}, own.last().version
 		set.onEnd(cancel) // only the lease corrects its timer after a sleep
 		own.last().releases().Expect(own, work)
 	} else if lock := handle.Lock(); lock != nil {

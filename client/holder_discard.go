@@ -9,7 +9,8 @@ import (
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
-// Every release that this package repeats by itself is repeated here.
+// Every release that a holder repeats by itself is repeated here. Package earlyrelease repeats those
+// that a holder has taken for done.
 
 // discardLimit bounds the repeats of a release. A client of another make may never say that it is closed.
 const discardLimit = 24 * time.Hour
@@ -89,7 +90,7 @@ func (r *repeatedRelease) try() {
 		l.clock.AfterFunc(holdPause, r.tryPatiently)
 	}
 	r.failures++
-	l.clock.AfterFunc(retry.Backoff(min(r.failures-1, 3)), r.try) // under a second
+	l.clock.AfterFunc(retry.ReleasePause(r.failures), r.try)
 }
 
 // tryPatiently makes one call without a limit, beside the others. Behind a slow proxy,

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/lease"
 )
@@ -86,7 +87,7 @@ func (l *holder) tryRelease(ctx context.Context) error {
 		return outcome
 	}
 	err := l.asOwner(ctx, func(ctx context.Context) error {
-		res, err := l.client.Release(ctx, &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
+		res, err := l.client.Release(earlyrelease.Ask(ctx, earlyRepeats), &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
 		res = cmp.Or(res, &ReleaseResult{})
 		return unlessDone("Release", res.Released, res.Error, err)
 	})
@@ -130,5 +131,10 @@ func (l *holder) isSettled() bool {
 
 // isLeftOver reports whether a release has failed with err, and another may succeed.
 func (l *holder) isLeftOver(err error) bool {
-	return !l.isSettled() && !isPermanent(err) && !isRefusal(err)
+	return !l.isSettled() && mayRepeatRelease(err)
 }
+
+func mayRepeatRelease(err error) bool { return !isPermanent(err) && !isRefusal(err) }
+
+// earlyRepeats are the limits of discard, for a release that fails after it has returned early.
+var earlyRepeats = &earlyrelease.Repeats{If: mayRepeatRelease, Each: releaseLimit, Within: discardLimit}

@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -63,7 +64,14 @@ func (c *recorded) Release(ctx context.Context, req *client.ReleaseRequest) (*cl
 		return c.Client.Release(ctx, req)
 	}
 	i := c.recorder.begin(Op{Call: Release, Client: c.name, Lock: req.LockID, ClientID: req.ClientID, Token: req.Version})
-	res, err := c.Client.Release(ctx, req)
+	early := false
+	res, err := c.Client.Release(earlyrelease.Observe(ctx, func() earlyrelease.Settled {
+		early = true
+		return c.recorder.endEarly(i)
+	}), req)
+	if early {
+		return res, err
+	}
 	c.end(i, err, func(op *Op) bool {
 		if res == nil || !res.Released {
 			return false

@@ -2,6 +2,7 @@ package history
 
 import (
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 )
 
 // A Recorder records the operations of clients. It keeps all of them in memory, at about 300 bytes
@@ -21,6 +23,8 @@ type Recorder struct {
 		sync.Mutex
 		ops  []Op          // in the order in which they began
 		last time.Duration // the instant that was given out last
+
+		unsettled map[int]bool // the releases in ops that have returned early; see endEarly
 	}
 }
 
@@ -78,6 +82,46 @@ func (r *Recorder) end(i int, fill func(op *Op)) {
 	fill(op)
 }
 
+// endEarly records a release that has returned before its commit. If a fault delays it after all, it counts
+// as lasting until it is settled.
+func (r *Recorder) endEarly(i int) earlyrelease.Settled {
+	r.end(i, func(op *Op) {
+		if r.mu.unsettled == nil {
+			r.mu.unsettled = map[int]bool{}
+		}
+		r.mu.unsettled[i], op.Outcome = true, OK
+	})
+	return func(delayed bool, err error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.mu.unsettled, i)
+		if delayed {
+			r.mu.ops[i].To = r.now()
+		}
+		if err != nil {
+			r.mu.ops[i].Outcome = Unknown
+		}
+	}
+}
+
+// settleLimit is how long History waits for the commit of releases that have returned early.
+const settleLimit = 100 * time.Millisecond
+
+// awaitSettled waits for the early releases so far, but not for later ones.
+func (r *Recorder) awaitSettled() {
+	r.mu.Lock()
+	known := slices.Collect(maps.Keys(r.mu.unsettled))
+	r.mu.Unlock()
+	anyIsLeft := func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return slices.ContainsFunc(known, func(i int) bool { return r.mu.unsettled[i] })
+	}
+	for limit := time.Now().Add(settleLimit); anyIsLeft() && time.Now().Before(limit); {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // now is an instant of its own, under the lock: where many things happen at one, as
 // in virtual time, the rules would not know what came first.
 func (r *Recorder) now() time.Duration {
@@ -88,10 +132,17 @@ func (r *Recorder) now() time.Duration {
 func bounded(d time.Duration) time.Duration { return min(max(d, -longest), longest) }
 
 // History returns the operations recorded so far. Those still in progress have the outcome [Open].
+//
+// client.Do can return before its release is committed. History waits up to 100 ms for such commits. If a
+// fault delays one, that release is recorded as lasting until its commit, or until now.
 func (r *Recorder) History() *History {
+	r.awaitSettled()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ops := slices.Clone(r.mu.ops)
+	for i := range r.mu.unsettled {
+		ops[i].To = r.now()
+	}
 	for i := range ops {
 		seen := slices.Clone(ops[i].Seen)
 		for j, sight := range seen {

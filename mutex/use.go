@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 )
 
 // errLeft is the cause of a holder's context after its use, as after client.Do.
@@ -152,6 +153,9 @@ func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure 
 	}
 	if stays {
 		return nil, nil
+	}
+	if succeeded && loss == nil && u.how == byDo && s.keep == 0 { // as in client.Do
+		ctx = earlyrelease.Allow(ctx)
 	}
 	return loss, g.release(ctx)
 }

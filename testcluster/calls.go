@@ -6,7 +6,9 @@ import (
 	"errors"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -92,6 +94,13 @@ func (c *Client) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 }
 
 func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
+	if req != nil && c.remote == nil && earlyrelease.IsAsked(ctx) { // a repeat may need another member
+		own := *req
+		owned.Strings(&own.LockID, &own.ClientID, &own.Reason)
+		defer c.machine.waitWhilePaused()
+		return earlyrelease.Run(ctx, c.releases, c.Clock(), &client.ReleaseResult{Released: true},
+			func(ctx context.Context) (*client.ReleaseResult, error) { return c.Release(c.overLine(ctx), &own) })
+	}
 	call := retry.Call{Op: retry.Release}
 	if req != nil {
 		call.Version = req.Version
@@ -101,6 +110,19 @@ func (c inside) Release(ctx context.Context, req *client.ReleaseRequest) (*clien
 	result = cmp.Or(result, &client.ReleaseResult{Released: err == nil})
 	result.Error = c.detailOf(result.Error, err)
 	return result, err
+}
+
+// overLine lets the news that a release is ordered get lost as an answer would.
+func (c inside) overLine(ctx context.Context) context.Context {
+	onOrdered := earlyrelease.OnOrdered(ctx)
+	if onOrdered == nil {
+		return ctx
+	}
+	return earlyrelease.WithOnOrdered(ctx, func() {
+		if l, _ := c.machine.currentLine(); !l.isDead() && !c.machine.dropsAnswers() {
+			onOrdered()
+		}
+	})
 }
 
 func (c inside) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {

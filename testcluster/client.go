@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/serve/backend"
@@ -37,7 +38,8 @@ type Client struct {
 	seen    client.Client // this one, watched
 
 	withdrawals *withdrawal.Tracker
-	asker       uint64 // of the withdrawal that a sibling sends
+	releases    *callctx.Releases // only those that return early
+	asker       uint64            // of the withdrawal that a sibling sends
 	logger      *slog.Logger
 
 	mu *clientState
@@ -55,7 +57,7 @@ type clientState struct {
 }
 
 func (c *Cluster) newClient(m *machine) *Client {
-	cl := &Client{cluster: c, machine: m, logger: c.journal.logger(), mu: new(clientState)}
+	cl := &Client{cluster: c, machine: m, logger: c.journal.logger(), releases: new(callctx.Releases), mu: new(clientState)}
 	cl.withdrawals = &withdrawal.Tracker{Withdraw: cl.withdraw}
 	return cl
 }
@@ -198,6 +200,7 @@ func (c *Client) SetRetryPolicy(policy client.RetryPolicy) {
 
 // Close closes the client. It does not affect the cluster or other clients.
 func (c *Client) Close() error {
+	c.releases.Await(c.cluster.over)
 	cl, err := c.at()
 	c.mu.Lock()
 	c.mu.closed = true

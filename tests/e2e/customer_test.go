@@ -233,10 +233,13 @@ func (w *worker) within(ctx context.Context, lock string) {
 		return nil
 	}
 	ttl, own := w.ttl(), client.NewClientID(w.id)
-	if w.d.IntN(2) == 0 {
+	switch w.d.IntN(3) {
+	case 0:
 		_ = client.DoWithLock(ctx, w.c, lock, own, ttl, work)
-	} else {
+	case 1:
 		_ = client.RunWithLock(ctx, w.c, lock, own, ttl, ttl/3, work)
+	default: // it returns before the commit of its release
+		_ = client.Do(ctx, w.c, lock, w.linger, client.WithTTL(ttl), client.WithWait(3*time.Second))
 	}
 }
 
@@ -284,7 +287,7 @@ func (w *worker) job(ctx context.Context, lock string) {
 	ttl := client.WithTTL(w.ttl())
 	switch w.d.IntN(3) {
 	case 0:
-		_ = client.Do(ctx, w.c, lock, w.linger, ttl, client.And(w.lock(w.d)), client.WithWait(3*time.Second))
+		_ = client.Do(ctx, w.c, lock, w.linger, ttl, client.And(w.lock(w.d), w.lock(w.d)), client.WithWait(3*time.Second))
 	case 1:
 		_ = client.Lead(ctx, w.c, lock, w.linger, ttl)
 	default:

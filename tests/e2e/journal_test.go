@@ -13,6 +13,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/history"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 )
 
 // journal is a client whose operations are in a file as soon as they begin, and
@@ -86,14 +87,40 @@ func noted[R any](j *journal, call func(c client.Client) (R, error)) (R, error) 
 		}
 		return op
 	}
-	res, err := call(rec.Client(&announcing{j.Client, func() { j.write(number, op()) }}, j.name))
-	if len(rec.History().Ops) == 0 { // the recorder leaves out the client's own shared reads
+	var announced history.Op
+	early := false
+	res, err := call(rec.Client(&announcing{
+		Client: j.Client,
+		announce: func() {
+			announced = op()
+			j.write(number, announced)
+		},
+		returnsEarly: func() earlyrelease.Settled {
+			early = true
+			return j.settle(number, announced)
+		},
+	}, j.name))
+	if early || len(rec.History().Ops) == 0 { // the recorder leaves out the client's own shared reads
 		return res, err
 	}
 	answered := op()
 	answered.To = j.instant()
 	j.write(number, answered)
 	return res, err
+}
+
+// settle is for a release that returns early. It stays open in the file until it is committed. Unless a
+// fault has delayed it, it must have looked done from now on.
+func (j *journal) settle(number int, release history.Op) earlyrelease.Settled {
+	release.To, release.Outcome = j.instant(), history.OK
+	return func(delayed bool, err error) {
+		if delayed {
+			release.To = j.instant()
+		}
+		if err == nil {
+			j.write(number, release)
+		}
+	}
 }
 
 func (j *journal) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
@@ -124,7 +151,8 @@ func (j *journal) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*c
 // an effect is about to be made. Looks have none.
 type announcing struct {
 	client.Client
-	announce func()
+	announce     func()
+	returnsEarly func() earlyrelease.Settled
 }
 
 func (a *announcing) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
@@ -134,7 +162,7 @@ func (a *announcing) Acquire(ctx context.Context, req *client.AcquireRequest) (*
 
 func (a *announcing) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
 	a.announce()
-	return a.Client.Release(ctx, req)
+	return a.Client.Release(earlyrelease.Observe(ctx, a.returnsEarly), req)
 }
 
 func (a *announcing) Renew(ctx context.Context, req *client.RenewRequest) (*client.RenewResult, error) {

@@ -10,18 +10,24 @@ import (
 )
 
 const (
-	// ReleaseWait is how long a member that closes waits for the releases that are to come.
+	// ReleaseWait is how long a member or a client that closes waits for the releases that are to come.
 	ReleaseWait = 3 * time.Second
 	releasePoll = 2 * time.Millisecond
+
+	// maxEarly bounds the releases that outlast their callers. Under a higher load, entries are shared
+	// anyway, and a goroutine for each release costs more than it saves.
+	maxEarly = 16
 )
 
-// Releases knows the work under a client's locks, and its calls of Release. So a member that
-// closes can let those finish that are about to free a lock. The zero value is ready, and its
+// Releases knows the work under a client's locks, and its calls of Release. So a member or
+// a client that closes can let those finish that are about to free a lock. The zero value is ready, and its
 // methods may be called concurrently.
 type Releases struct {
 	mu      sync.Mutex
 	open    map[any]Work  // nil for a call of Release
+	early   int           // how many of them are an earlyRelease
 	closing chan struct{} // nil until it is needed
+	awaited chan struct{} // closed when the first Await returns; nil until that begins
 }
 
 // Work is what runs under a lock, such as its context. The release is due once Err is not nil.
@@ -70,10 +76,32 @@ func (r *Releases) Expect(key any, work Work) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.expectLocked(key, work)
+}
+
+func (r *Releases) expectLocked(key any, work Work) {
 	if r.open == nil {
 		r.open = map[any]Work{}
 	}
 	r.open[key] = work
+}
+
+// earlyRelease is the Work of a release that may outlast its caller. It is due from its start.
+type earlyRelease struct{}
+
+func (earlyRelease) Err() error { return context.Canceled }
+
+// BeginEarly is Expect for a release that may outlast its caller. It reports false, and notes nothing,
+// if too many do so, or if Await has begun.
+func (r *Releases) BeginEarly(key any) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.early >= maxEarly || r.awaited != nil {
+		return false
+	}
+	r.early++
+	r.expectLocked(key, earlyRelease{})
+	return true
 }
 
 // Done says that the release has been tried.
@@ -83,20 +111,27 @@ func (r *Releases) Done(key any) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if _, isEarly := r.open[key].(earlyRelease); isEarly {
+		r.early--
+	}
 	delete(r.open, key)
 }
 
 // Await lets each [Run] drain. It then returns when no release is under way or due, after ReleaseWait,
 // or when ended is closed. Other work that goes on is not waited for. Nor is work that begins later,
-// so a steady load delays nothing.
+// so a steady load delays nothing. A further call only waits for the first.
 func (r *Releases) Await(ended <-chan struct{}) {
-	r.mu.Lock()
-	if closing := r.closingLocked(); !chans.IsClosed(closing) {
-		close(closing)
+	awaited, isFirst := r.beginClosing()
+	if !isFirst {
+		select {
+		case <-awaited:
+		case <-ended:
+		}
+		return
 	}
-	r.mu.Unlock()
+	defer close(awaited)
 	open := r.snapshot()
-	if len(open) == 0 {
+	if len(open) == 0 || chans.IsClosed(ended) {
 		return
 	}
 	for _, work := range open {
@@ -109,7 +144,35 @@ func (r *Releases) Await(ended <-chan struct{}) {
 	}
 	limit := time.Now().Add(ReleaseWait)
 	time.Sleep(releasePoll) // a cancellation closes a context before its children
-	for known := r.snapshot(); r.anyDue(known) && time.Now().Before(limit) && !chans.IsClosed(ended); {
+	r.awaitDue(r.snapshot(), limit, ended)
+}
+
+func (r *Releases) beginClosing() (awaited chan struct{}, isFirst bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if isFirst = r.awaited == nil; isFirst {
+		r.awaited = make(chan struct{})
+		close(r.closingLocked())
+	}
+	return r.awaited, isFirst
+}
+
+// AwaitEarly waits for the releases that have outlasted their callers, for d at most, or until ended is
+// closed. It is for a Close that waits for nothing else, and returns at once if Await has had that task.
+func (r *Releases) AwaitEarly(d time.Duration, ended <-chan struct{}) {
+	if chans.IsClosed(r.Closing()) {
+		return
+	}
+	known := r.snapshot()
+	maps.DeleteFunc(known, func(_ any, work Work) bool {
+		_, isEarly := work.(earlyRelease)
+		return !isEarly
+	})
+	r.awaitDue(known, time.Now().Add(d), ended)
+}
+
+func (r *Releases) awaitDue(known map[any]Work, limit time.Time, ended <-chan struct{}) {
+	for r.anyDue(known) && time.Now().Before(limit) && !chans.IsClosed(ended) {
 		time.Sleep(releasePoll)
 	}
 }
@@ -141,4 +204,11 @@ func AwaitReleases(client any, ended <-chan struct{}) {
 	if c, ok := client.(Releaser); ok {
 		c.Releases().Await(ended)
 	}
+}
+
+// SkipReleases is for the client of a member that has ended. Its Close then waits for no release.
+func SkipReleases(client any) {
+	ended := make(chan struct{})
+	close(ended)
+	AwaitReleases(client, ended)
 }

@@ -17,7 +17,11 @@ import (
 var errMalformed = errors.New("an item is malformed")
 
 func appendRequest(b []byte, r *Request) []byte {
-	b = appendInts(append(b, byte(r.Kind)), int64(r.tag))
+	kind := r.Kind
+	if r.Early {
+		kind = earlyRelease
+	}
+	b = appendInts(append(b, byte(kind)), int64(r.tag))
 	if r.Kind == cancel {
 		return b
 	}
@@ -50,6 +54,8 @@ func (d *decoder) request() (r Request) {
 		}
 	case Release:
 		r.Version = d.int()
+	case earlyRelease:
+		r.Kind, r.Version, r.Early, r.wantsQueued = Release, d.int(), true, true
 	case Renew:
 		r.Version, r.TTL = d.int(), d.span()
 	case Withdraw:

@@ -26,6 +26,8 @@ var (
 		"04 06":                            {Kind: cancel, tag: 3},
 		// Version 1.
 		"0a fe7f 0e 0261 0262 0272 03": {Kind: Withdraw, tag: 8191, Within: 7, LockID: "a", ClientID: "b", RequestID: "r", Asker: 1<<64 - 2},
+		// Version 3.
+		"0d 02 00 0261 0262 12": {Kind: Release, tag: 1, LockID: "a", ClientID: "b", Version: 9, Early: true, wantsQueued: true},
 	}
 	held          = &pb.ErrorDetail{Code: 101, Message: "m", Details: map[string]string{"k": "v"}}
 	goldenReplies = map[string]Reply{
@@ -64,7 +66,7 @@ func TestGoldenItems(t *testing.T) {
 func TestGoldenGreeting(t *testing.T) {
 	withLink(t, func(t *testing.T, l *link) {
 		l.overloaded.Store(true)
-		const start = "1207636c7573746572 1a066c6561646572 2801 3802"
+		const start = "1207636c7573746572 1a066c6561646572 2801 3803"
 		for _, want := range []string{start + "4001 4801", start + "4001 4801", start + "4002 4801"} {
 			wire, err := pb.NewCallsClient(l.conn).Open(t.Context())
 			if err != nil {

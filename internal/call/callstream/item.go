@@ -10,7 +10,7 @@ import (
 // Kind says what an item is. The numbers are on the wire.
 type Kind byte
 
-// The kinds of requests, then those of replies, then those of version 1.
+// The kinds of requests, then those of replies, then those of later versions.
 const (
 	Acquire Kind = iota + 1
 	Release
@@ -25,11 +25,16 @@ const (
 
 	Withdraw  // a CancelWait with a RequestID
 	Withdrawn // it has succeeded
-	queued    // no reply: an Acquire waits in its lock's queue
+	queued    // no reply: an Acquire waits in its lock's queue, or an early Release is ordered
+
+	earlyRelease // a Release with Early
 )
 
 // version is that of this build, as in pb/stream.proto.
-const version = 2
+const version = 3
+
+// earlyVersion is the first that has the item earlyRelease.
+const earlyVersion = 3
 
 const (
 	// window is how many acquires a stream may have open. The other calls have a window of their
@@ -51,6 +56,8 @@ type Request struct {
 	LockID, ClientID string
 	TTL              time.Duration // Acquire, Renew
 	Version          int64         // Release, Renew
+	// Early asks that a Release counts as queued once the leader has ordered it. A member may not know that.
+	Early bool
 
 	// These are for Acquire, and the first two also for Withdraw.
 	RequestID                        string

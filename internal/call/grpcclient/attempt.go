@@ -135,7 +135,7 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	if !x.asksMember() {
 		c.offerWatch(ctx, header, trailer)
 	}
-	if x.isLockCall() && c.mayStream(x.bounded) {
+	if x.isLockCall() && c.MayStream(x.bounded) {
 		c.pool.offerStream(c.life, e, c.gate)
 		c.greeting.end()
 	}

@@ -38,7 +38,7 @@ type LockRead struct {
 // equal one that is under way. Calls that could not share a stream do not: their credentials may differ.
 func (c *Client) ReadLock(ctx context.Context, req *pb.GetLockInfoRequest, read func(*LockRead)) *LockRead {
 	own := &LockRead{Answer: new(pb.GetLockInfoResponse)}
-	if callctx.OptionsOf(ctx).Shared && req.GetVersion() == 0 && c.mayStream(ctx) {
+	if callctx.OptionsOf(ctx).Shared && req.GetVersion() == 0 && c.MayStream(ctx) {
 		key := readKey{req.GetLockId(), req.GetIncludeWaiters()}
 		if other := c.reads.join(ctx, key, own); other != nil {
 			return other

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/callstream"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -46,13 +47,18 @@ func (x *exchange) startOnStream(ctx context.Context) *callstream.Call {
 	if short := shortLimit(item, limit); short > 0 {
 		item.Within = min(cmp.Or(item.Within, short), short)
 	}
+	onQueued := x.onQueued(ctx)
+	if item.Kind == callstream.Release {
+		onQueued = earlyrelease.OnOrdered(ctx)
+		item.Early = onQueued != nil
+	}
 	stream := e.stream.Load()
 	call := stream.Start(item)
 	if call == nil {
 		x.client.pool.done(e)
 		return nil
 	}
-	x.at, x.rounds, x.others, call.OnQueued = e, 1, others, x.onQueued(ctx)
+	x.at, x.rounds, x.others, call.OnQueued = e, 1, others, onQueued
 	if limit >= callstream.Briefly {
 		call.WaitBriefly(ctx)
 	}

@@ -78,3 +78,7 @@ func Backoff(failures int) time.Duration {
 	d := min(100*time.Millisecond<<min(failures, 10), 5*time.Second)
 	return d - rand.N(d/2)
 }
+
+// ReleasePause is the pause of a release in the background after so many failures in a row. It stays
+// under a second, because others may wait for the lock.
+func ReleasePause(failures int) time.Duration { return Backoff(min(failures-1, 3)) }

@@ -6,6 +6,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 )
 
@@ -40,6 +41,10 @@ func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (
 	if req != nil {
 		req = new(*req)
 		owned.Strings(&req.LockID, &req.ClientID, &req.Reason)
+	}
+	if own := req; earlyrelease.IsAsked(ctx) {
+		return earlyrelease.Run(ctx, c.Releases(), c.Clock(), &client.ReleaseResult{Released: true},
+			func(ctx context.Context) (*client.ReleaseResult, error) { return c.Backend.Release(ctx, c.by, own) })
 	}
 	return c.Backend.Release(ctx, c.by, req)
 }

@@ -131,6 +131,11 @@ func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 	}
 }
 
+// AwaitEarlyReleases waits up to limit for the releases that have returned before their commit.
+func (m *Member) AwaitEarlyReleases(limit time.Duration) {
+	m.releases.AwaitEarly(limit, m.life.Ctx.Done())
+}
+
 // AwaitWithdrawals waits up to limit for the withdrawals that are under way: the member's end
 // would leave their grants held. It also waits without a leader: the next one may be near.
 func (m *Member) AwaitWithdrawals(limit time.Duration) {

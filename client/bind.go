@@ -22,7 +22,7 @@ func (h *Held) Bind(ctx context.Context) (_ context.Context, cancel context.Canc
 		hooks[i] = l.onEnd(end)
 	}
 	outer := outerWork(ctx)
-	return &workContext{Context: work, outer: outer, set: h.set, whole: &h.ctx, runs: h.runsInside(outer)}, func(cause error) {
+	return &workContext{Context: work, outer: outer, set: h.set, token: h.Token(), whole: &h.ctx, runs: h.runsInside(outer)}, func(cause error) {
 		end(cause)
 		for i, l := range h.set {
 			l.removeHook(hooks[i])

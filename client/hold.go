@@ -5,6 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +23,7 @@ type holdOptions struct {
 	maxHold time.Duration // 0 is no limit
 	req     AcquireRequest
 	and     []string // the other locks of a set
+	names   []string // all locks of a set, sorted; nil without And
 	leads   bool     // Lead outlasts outages by itself, and warns in its own words
 	bad     error    // the first option that makes no sense
 }
@@ -179,6 +182,11 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 	for _, opt := range opts {
 		opt(o)
 	}
+	if len(o.and) > 0 {
+		o.names = append(slices.Clone(o.and), o.req.LockID)
+		slices.Sort(o.names)
+		o.names = slices.Compact(o.names)
+	}
 	switch {
 	case o.bad != nil:
 		return nil, o.bad
@@ -186,6 +194,8 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 		return nil, badArgument("Hold", "client", nil, "must not be nil")
 	case len(o.and) > 0 && o.req.Limit != 0:
 		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot be combined with And, which takes only exclusive locks")
+	case len(o.names) > maxSet:
+		return nil, badArgument("Hold", "locks", len(o.names), fmt.Sprintf("must be at most %d; use several calls, or one lock for the whole group", maxSet))
 	case o.req.ClientID == "":
 		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], clientenv.Instance(c))
 	}
@@ -205,9 +215,9 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		if err == nil {
 			work, cancel := context.WithCancelCause(parent)
 			set.onEnd(cancel)
-			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, outer: outerWork(parent), set: set}}
+			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, outer: outerWork(parent), set: set, token: set.newest().version}}
 			if check != nil {
-				set.guard(func() { err = check(h) })
+				guard(func() holderSet { return set }, func() { err = check(h) })
 			}
 			if err == nil {
 				err = o.explain(ctx, set.handOver(nil), 0)
@@ -249,7 +259,7 @@ func (h *Held) Err() error {
 // Token returns the fencing token, which is Lock.Version. It does not change during the hold, and
 // is greater than all earlier tokens. With [And], it is the greatest token of the set, and is valid
 // for each of the locks.
-func (h *Held) Token() int64 { return h.set.token() }
+func (h *Held) Token() int64 { return h.ctx.token }
 
 // Lock returns a copy of the last known state of the grant, even after the hold has ended.
 // ExpiresAt is the expiry in the cluster; the hold ends slightly earlier. With [And], it describes

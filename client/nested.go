@@ -22,10 +22,8 @@ func holderIn(ctx context.Context, lockID string) *holder {
 		if !ok {
 			return nil
 		}
-		for _, l := range work.set {
-			if l.lockID == lockID && l.look() == nil {
-				return l
-			}
+		if l := work.set.of(lockID); l != nil && l.look() == nil {
+			return l
 		}
 		ctx = work.Context
 	}

@@ -3,12 +3,15 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"math"
+	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/owned"
 )
 
@@ -16,9 +19,15 @@ import (
 //
 //	err := client.Do(ctx, c, "account/17", transfer, client.And("account/42"))
 //
-// The locks are acquired one by one in name order, so two calls with And cannot deadlock. Nested
-// calls of [Hold] can, so give those a [WithWait]. Duplicate names are ignored. Combining And with
-// [Shared] or [Permits] causes [ErrInvalidArgument].
+// The call waits for its locks in name order, so two calls with And cannot deadlock, and none starves.
+// Nested calls of [Hold] can deadlock, so give those a [WithWait]. Duplicate names are ignored. A set
+// can have 100 000 locks. More cause [ErrInvalidArgument], and so does combining And with [Shared] or
+// [Permits].
+//
+// Free locks are acquired up to 1 024 at a time, so a thousand take only a few round trips. If one of
+// them is busy, the call releases those after it again, and waits. So it can hold a lock for a moment
+// without getting the set, and a call with [NoWait] that comes just then finds that lock held. If the
+// wait ends, the error names the lock that was busy.
 //
 // WithWait limits the total wait, and the other options apply to each lock. After a timeout, Hold
 // takes up to 500 ms more to release the locks that it has acquired. If one lock expires while Hold
@@ -32,112 +41,16 @@ func And(lockIDs ...string) HoldOption {
 	return func(o *holdOptions) { o.and = append(o.and, lockIDs...) }
 }
 
-// holderSet has the leases of one hold, in the order in which they were granted.
+const (
+	// maxSet is how many locks one hold may have.
+	maxSet = 100_000
+	// maxCallsAtOnce bounds the calls that a set has under way. They fill one entry of the log, so
+	// a renewal of another caller waits for no more than that.
+	maxCallsAtOnce = 1024
+)
+
+// holderSet has the leases of one hold, in the order of their names.
 type holderSet []*holder
-
-// takeAll takes the locks of a hold and starts their renewals. After an error it has
-// released those that it got, and returns their leases.
-func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.Time) (holderSet, error) {
-	if len(o.and) > 0 {
-		return o.takeSet(ctx, c, begun)
-	}
-	l, err := o.take(ctx, c, begun)
-	if err != nil {
-		return nil, err
-	}
-	return holderSet{l}, nil
-}
-
-func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (holderSet, error) {
-	names := append(slices.Clone(o.and), o.req.LockID)
-	slices.Sort(names)
-	wait, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	var set holderSet
-	var err error
-	for _, name := range slices.Compact(names) {
-		var l *holder
-		set.guard(func() { l, err = o.about(name).take(set.around(wait), c, begun) })
-		if err != nil {
-			return set, o.giveUp(ctx, set, begun, err)
-		}
-		l.onEnd(stop) // without this lock, the next one is of no use
-		set = append(set, l)
-	}
-	// The set uses the last token for all its locks. That is safe only if nobody else was
-	// granted one of them before that token. This process cannot know: it may have been
-	// paused without noticing. A renewal asks the cluster.
-	renew := func(l *holder) error {
-		return o.about(l.lockID).prepare(wait, c, begun, func(ctx context.Context) error { return l.renew(ctx, l.ttl()) })
-	}
-	set.guard(func() { err = set[:len(set)-1].each(renew) })
-	if err = cmp.Or(err, set.loss()); err != nil { // after a sleep, no timer has told of an expiry yet
-		return set, o.giveUp(ctx, set, begun, err)
-	}
-	return set, nil
-}
-
-// guard makes calls before a set is handed over. If a wrapper panics in them, guard gives the
-// set up. Otherwise it would be renewed for ever, and nobody could release it.
-func (s holderSet) guard(calls func()) {
-	defer func() {
-		for _, l := range s {
-			l.end(errReleased)
-		}
-		s.withdraw()
-	}()
-	calls()
-	s = nil
-}
-
-// about returns the same options for another lock.
-func (o *holdOptions) about(lockID string) *holdOptions {
-	other := *o
-	other.req.LockID = lockID
-	return &other
-}
-
-// releaseGrace is how long a wait that has timed out goes on, to see its other locks released.
-const releaseGrace = 500 * time.Millisecond
-
-// giveUp releases a set that is not complete, and returns why it is not.
-func (o *holdOptions) giveUp(ctx context.Context, set holderSet, begun time.Time, err error) error {
-	if len(set) == 0 {
-		return err
-	}
-	answered := errors.Is(err, ErrLockHeld) // the cluster has ended the wait, or has just named the holder
-	late := !errors.Is(err, context.Canceled) && (isTransient(err) || errors.Is(err, ErrTimeout))
-	// At the end of WithWait, an expiry changes nothing: no time is left to start over.
-	isOver := answered && o.req.WaitTimeout != 0 && !errors.Is(err, context.Canceled)
-	for _, l := range set {
-		if loss := l.loss(); loss != nil && (!isOver || !hasExpired(loss)) {
-			late = late || errors.Is(loss, errExpired)
-			err = o.about(l.lockID).explain(ctx, loss, 0)
-		}
-		l.end(errReleased)
-	}
-	// The caller may close its client next. But it does not wait for a cluster that does not answer.
-	switch {
-	case !late:
-		o.releaseInTime(ctx, set, begun)
-	case answered:
-		set[0].clock.Sleep(set.startRelease(ctx), releaseGrace)
-	default:
-		set.startRelease(ctx)
-	}
-	return err
-}
-
-// releaseInTime releases locks under which no work has run. With WithWait it returns at most
-// releaseGrace after that time.
-func (o *holdOptions) releaseInTime(ctx context.Context, set holderSet, begun time.Time) {
-	releasing := set.startRelease(ctx)
-	if own, within := set[0].clock, o.req.WaitTimeout; within != 0 {
-		own.Sleep(releasing, within-own.Now().Sub(begun)+releaseGrace)
-		return
-	}
-	<-releasing.Done()
-}
 
 // startRelease releases in the background. The context that it returns ends with that.
 func (s holderSet) startRelease(ctx context.Context) context.Context {
@@ -149,19 +62,47 @@ func (s holderSet) startRelease(ctx context.Context) context.Context {
 	return releasing
 }
 
-// of returns the lease of a lock of the set.
+// of returns the lease of a lock, or nil if that is not in the set.
 func (s holderSet) of(lockID string) *holder {
-	return s[slices.IndexFunc(s, func(l *holder) bool { return l.lockID == lockID })]
+	i, found := slices.BinarySearchFunc(s, lockID, func(l *holder, id string) int { return cmp.Compare(l.lockID, id) })
+	if !found {
+		return nil
+	}
+	return s[i]
 }
 
-// token is the greatest token of the set: tokens grow over all locks.
-func (s holderSet) token() int64 { return s[len(s)-1].version }
+// newest is the lease with the greatest token: tokens grow over all locks.
+func (s holderSet) newest() *holder {
+	return slices.MaxFunc(s, func(a, b *holder) int { return cmp.Compare(a.version, b.version) })
+}
 
-// look ends the leases whose time is over.
-func (s holderSet) look() {
-	for _, l := range s {
-		_ = l.look() // those who asked for it with onEnd are told why
+// lastLook spares the contexts of a set most of their looks at its leases. The zero value is ready.
+type lastLook struct{ atomic.Pointer[validLook] }
+
+// validLook says that no lease of a set runs out for a while, unless the machine sleeps.
+type validLook struct {
+	at    clock.Mark
+	lasts time.Duration
+}
+
+// look ends the leases whose time is over. Those who asked for it with onEnd are told why. Any other end
+// tells them at once.
+func (s holderSet) look(last *lastLook) {
+	if len(s) == 1 {
+		_ = s[0].look()
+		return
 	}
+	now := s[0].clock.Mark()
+	if l := last.Load(); l != nil && now.SleptSince(l.at) == 0 && now.Time().Sub(l.at.Time()) < l.lasts {
+		return
+	}
+	least := time.Duration(math.MaxInt64)
+	for _, l := range s {
+		if left := l.left(); l.look() == nil {
+			least = min(least, left)
+		}
+	}
+	last.Store(&validLook{now, least / 2}) // on a busy host, the margin of a lease can still grow
 }
 
 // loss returns how a lock of the set was lost, nil if none was.
@@ -178,20 +119,48 @@ func (s holderSet) release(ctx context.Context) error {
 	if len(s) == 1 {
 		return s[0].release(ctx)
 	}
+	for _, l := range s { // all at once, so that none is renewed while it waits for its call
+		l.end(errReleased)
+	}
 	return s.each(func(l *holder) error { return l.release(ctx) })
 }
 
-// each makes one call for each lease, all at the same time. It returns the first error.
+// each makes one call for each lease; see atOnce.
 func (s holderSet) each(call func(*holder) error) error {
-	if len(s) == 1 {
-		return call(s[0])
+	return atOnce(len(s), func(i int) error { return call(s[i]) })
+}
+
+// atOnce makes n calls, up to maxCallsAtOnce at a time, and returns the error of the first that has failed.
+// If one panics or calls runtime.Goexit, as a wrapper of the client may, atOnce does the same after the others.
+func atOnce(n int, call func(i int) error) error {
+	if n == 1 {
+		return call(0)
 	}
-	errs := make([]error, len(s))
-	var calls sync.WaitGroup
-	for i, l := range s {
-		calls.Go(func() { errs[i] = call(l) })
+	errs := make([]error, n)
+	var next atomic.Int64
+	var broke atomic.Pointer[any]
+	var workers sync.WaitGroup
+	for range min(n, maxCallsAtOnce) {
+		workers.Go(func() {
+			returned := false
+			defer func() {
+				if !returned {
+					broke.Store(new(recover()))
+				}
+			}()
+			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+				errs[i] = call(i)
+			}
+			returned = true
+		})
 	}
-	calls.Wait()
+	workers.Wait()
+	switch p := broke.Load(); {
+	case p != nil && *p != nil:
+		panic(*p)
+	case p != nil:
+		runtime.Goexit()
+	}
 	return cmp.Or(errs...)
 }
 

@@ -10,11 +10,8 @@ import "context"
 // With nested locks, read the outer lock's token from the outer context.
 func Token(ctx context.Context) (int64, bool) {
 	work, ok := ctx.Value(workKey{}).(*workContext)
-	switch {
-	case !ok:
+	if !ok {
 		return 0, false
-	case len(work.set) > 0:
-		return work.set.token(), true
 	}
-	return work.token, work.token > 0
+	return work.token, len(work.set) > 0 || work.token > 0
 }

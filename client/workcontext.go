@@ -19,11 +19,12 @@ type workContext struct {
 	context.Context
 	outer   *workContext  // of work under another lock, whose end ends this one; may be nil
 	set     holderSet     // empty under a handle of the program
-	token   int64         // of that handle, if set is empty
+	token   int64         // of the set, or of that handle
 	lookOwn func()        // nil unless the work is under a handle
 	whole   *workContext  // of the hold, if this one is of Bind
 	runs    *atomic.Value // of that piece of work; see grantinfo.Grant
 	wanted  wish
+	looked  lastLook // of the set; Bind uses that of whole
 }
 
 // workKey finds the nearest workContext, also through contexts that were derived from it.
@@ -45,7 +46,7 @@ func (c *workContext) Value(key any) any {
 	if key == (callctx.ReleasesKey{}) && len(c.set) > 0 {
 		return c.set[0].releases()
 	}
-	if asked, ok := key.(grantinfo.Key); ok && len(c.set) > 0 && asked.Token == c.set.token() {
+	if asked, ok := key.(grantinfo.Key); ok && len(c.set) > 0 && asked.Token == c.token {
 		return c.forFence()
 	}
 	return c.Context.Value(key)
@@ -75,7 +76,10 @@ func (c *workContext) look() {
 	if c.outer != nil {
 		c.outer.look()
 	}
-	if c.set.look(); c.lookOwn != nil {
+	if len(c.set) > 0 {
+		c.set.look(&cmp.Or(c.whole, c).looked)
+	}
+	if c.lookOwn != nil {
 		c.lookOwn()
 	}
 }

@@ -555,31 +555,32 @@ const (
 // tokenNotes is a desk that notes the token of each lock that it is granted.
 type tokenNotes struct {
 	*desk
-	tokens map[string]int64
+	tokens *sync.Map
 }
 
 func (n tokenNotes) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	res, err := n.desk.Acquire(ctx, req)
 	if err == nil && res.Acquired {
-		n.tokens[req.LockID] = res.Lock.Version
+		n.tokens.Store(req.LockID, res.Lock.Version)
 	}
 	return res, err
 }
 
-// set works under two locks, and writes to both resources with the token of the set.
+// set works under up to three locks, and writes to their resources with the token of the set.
 func (w *worker) set() bool {
 	ctx, done := w.limit(4 * time.Second)
 	defer done()
-	one, two, notes := w.lock(), w.lock(), tokenNotes{w.desk, map[string]int64{}}
-	err := client.Do(ctx, notes, one, func(ctx context.Context, token int64) error {
-		for _, lock := range []string{one, two} {
-			defer w.lab.holders.enter(ctx, w.desk, lock, notes.tokens[lock])()
+	locks, notes := []string{w.lock(), w.lock(), w.lock()}, tokenNotes{w.desk, new(sync.Map)}
+	err := client.Do(ctx, notes, locks[0], func(ctx context.Context, token int64) error {
+		for _, lock := range locks {
+			own, _ := notes.tokens.Load(lock)
+			defer w.lab.holders.enter(ctx, w.desk, lock, own.(int64))()
 			defer w.write(lock, token)
 		}
 		pause(ctx, w.upTo(200*time.Millisecond))
 		return nil
-	}, client.And(two), client.WithTTL(w.leaseTTL()))
-	return err == nil && one != two
+	}, client.And(locks[1:]...), client.WithTTL(w.leaseTTL()))
+	return err == nil && locks[0] != locks[1]
 }
 
 // lead leads until it has had one term without a loss.

@@ -121,7 +121,7 @@ func (r *Releases) Done(key any) {
 // or when ended is closed. Other work that goes on is not waited for. Nor is work that begins later,
 // so a steady load delays nothing. A further call only waits for the first.
 func (r *Releases) Await(ended <-chan struct{}) {
-	awaited, isFirst := r.beginClosing()
+	awaited, isFirst := r.beginAwait()
 	if !isFirst {
 		select {
 		case <-awaited:
@@ -130,8 +130,11 @@ func (r *Releases) Await(ended <-chan struct{}) {
 		return
 	}
 	defer close(awaited)
+	r.mu.Lock()
+	close(r.closingLocked())
+	r.mu.Unlock()
 	open := r.snapshot()
-	if len(open) == 0 || chans.IsClosed(ended) {
+	if len(open) == 0 {
 		return
 	}
 	for _, work := range open {
@@ -147,12 +150,11 @@ func (r *Releases) Await(ended <-chan struct{}) {
 	r.awaitDue(r.snapshot(), limit, ended)
 }
 
-func (r *Releases) beginClosing() (awaited chan struct{}, isFirst bool) {
+func (r *Releases) beginAwait() (awaited chan struct{}, isFirst bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if isFirst = r.awaited == nil; isFirst {
 		r.awaited = make(chan struct{})
-		close(r.closingLocked())
 	}
 	return r.awaited, isFirst
 }
@@ -206,9 +208,11 @@ func AwaitReleases(client any, ended <-chan struct{}) {
 	}
 }
 
-// SkipReleases is for the client of a member that has ended. Its Close then waits for no release.
+// SkipReleases is for the client of a member that ends at once. Its Close then waits for no release.
 func SkipReleases(client any) {
-	ended := make(chan struct{})
-	close(ended)
-	AwaitReleases(client, ended)
+	if c, ok := client.(Releaser); ok {
+		if awaited, isFirst := c.Releases().beginAwait(); isFirst {
+			close(awaited)
+		}
+	}
 }

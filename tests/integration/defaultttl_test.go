@@ -54,6 +54,10 @@ func spreadItem(ctx context.Context, cl client.Client, name string, work func(st
 	})
 }
 
+func runElection(ctx context.Context, cl client.Client, name string, work func(string)) {
+	_ = group.NewElection(cl, name).Run(ctx, func(context.Context, int64) error { work(name); return nil })
+}
+
 // checkTTL checks a call's grant, and its first renewal. The cluster's state tells both.
 func checkTTL(t *testing.T, c *testcluster.Cluster, cl client.Client, name string, call holdingCall, want time.Duration) {
 	t.Helper()
@@ -77,7 +81,7 @@ func checkTTL(t *testing.T, c *testcluster.Cluster, cl client.Client, name strin
 func TestDefaultTTLsFollowALowerSetting(t *testing.T) {
 	const lower = 2 * time.Second
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
-		for i, call := range []holdingCall{doWith(), doSet, doHidden, runOnce, runJob, lockMutex, spreadItem} {
+		for i, call := range []holdingCall{doWith(), doSet, doHidden, runOnce, runJob, lockMutex, spreadItem, runElection} {
 			checkTTL(t, c, cl, fmt.Sprint("call", i), call, lower)
 		}
 		checkTTL(t, c, cl, "chosen", doWith(client.WithTTL(2*lower), client.WithDefaultTTL(time.Second)), 2*lower)
@@ -96,6 +100,17 @@ func TestFirstCallOfARemoteClientFollowsALowerDefaultTTL(t *testing.T) {
 	}
 }
 
+func TestElectionFollowsLeaderTTLButSpreadDoesNot(t *testing.T) {
+	for _, ttl := range []time.Duration{3 * time.Second, 30 * time.Second, time.Minute} {
+		bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+			for kind, cl := range map[string]client.Client{"local": c.ClientOn(c.Leader()), "remote": remote(t, c, nil, 0)} {
+				checkTTL(t, c, cl, kind+"-group", spreadItem, 10*time.Second)
+				checkTTL(t, c, cl, kind+"-election", runElection, ttl)
+			}
+		}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{LeaderTTL: ttl}))
+	}
+}
+
 func TestDefaultTTLsDoNotFollowARaisedSetting(t *testing.T) {
 	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
 		for kind, cl := range map[string]client.Client{"local": c.ClientOn(c.Leader()), "remote": remote(t, c, nil, 0)} {
@@ -103,6 +118,7 @@ func TestDefaultTTLsDoNotFollowARaisedSetting(t *testing.T) {
 				checkTTL(t, c, cl, fmt.Sprint(kind, i), call, 30*time.Second)
 			}
 			checkTTL(t, c, cl, kind+"-group", spreadItem, 10*time.Second)
+			checkTTL(t, c, cl, kind+"-election", runElection, 10*time.Second)
 		}
 	}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{DefaultTTL: time.Hour}))
 }

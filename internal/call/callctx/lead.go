@@ -9,8 +9,6 @@ import (
 type Lead struct {
 	// ForJob makes Lead hold its lock as Do would, and leaves it to the job to log its own end.
 	ForJob bool
-	// ForElection is for LeaderTerms.TTLFor.
-	ForElection bool
 	// OnError takes the errors of the function instead of the log. It may be nil.
 	OnError func(error)
 }
@@ -36,7 +34,7 @@ const DefaultLeaderTTL = 10 * time.Second
 type LeaderTerms struct {
 	// TTL is the default for a leader. It is 0 while a client over the network has had no answer.
 	TTL time.Duration
-	// IsRaised: TTL only repeats a DefaultTTL that is above the usual one.
+	// IsRaised: TTL only repeats a DefaultTTL that is above the usual one. LeaderTermsAt sets it.
 	IsRaised bool
 	// Life is the ID of a file that proves the end of this process to its successor, or "".
 	// That successor releases the leads whose ClientID contains it.
@@ -50,12 +48,13 @@ type Leader struct {
 	OnTerms func(LeaderTerms)
 	// HasDefaultTTL lets the renewals follow the terms, which a first answer may have changed.
 	HasDefaultTTL bool
-	ForElection   bool // as in Lead
+	// Fallback is for LeaderTerms.TTLOr.
+	Fallback time.Duration
 }
 
 // Tell calls OnTerms, unless l or that is nil.
 func (l *Leader) Tell(host Host) {
 	if l != nil && l.OnTerms != nil {
-		l.OnTerms(host.LeaderTerms())
+		l.OnTerms(LeaderTermsAt(host))
 	}
 }

@@ -15,15 +15,17 @@ func FitDefaultTTL(ttl, limit time.Duration) time.Duration {
 // UsualTTL is the default of Limits.DefaultTTL, and the default TTL of client.Hold.
 const UsualTTL = 30 * time.Second
 
-// LeaderTermsOf returns the terms of a cluster with these limits.
-func LeaderTermsOf(leaderTTL, defaultTTL time.Duration) LeaderTerms {
-	return LeaderTerms{TTL: leaderTTL, IsRaised: leaderTTL == defaultTTL && defaultTTL > UsualTTL}
+// LeaderTermsAt returns the complete terms of a client.
+func LeaderTermsAt(host Host) LeaderTerms {
+	terms := host.LeaderTerms()
+	terms.IsRaised = terms.TTL > UsualTTL && terms.TTL == host.DefaultTTL()
+	return terms
 }
 
-// TTLFor returns a leader's default TTL. Unlike client.Lead, an election does not follow a raised DefaultTTL.
-func (t LeaderTerms) TTLFor(election bool) time.Duration {
-	if election && t.IsRaised {
-		return DefaultLeaderTTL
+// TTLOr returns a leader's default TTL. One with a fallback, such as an election, does not follow a raised DefaultTTL.
+func (t LeaderTerms) TTLOr(fallback time.Duration) time.Duration {
+	if t.IsRaised && fallback != 0 {
+		return fallback
 	}
 	return t.TTL
 }

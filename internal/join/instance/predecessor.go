@@ -23,7 +23,7 @@ type Life interface {
 }
 
 func (in *Instance) leaderTerms() callctx.LeaderTerms {
-	terms := callctx.LeaderTermsOf(in.cfg.Node.Limits.LeaderTTL, in.cfg.Node.Limits.DefaultTTL)
+	terms := callctx.LeaderTerms{TTL: in.cfg.Node.Limits.LeaderTTL}
 	if in.cfg.Life != nil {
 		terms.Life = in.cfg.Life.ID()
 	}

@@ -25,6 +25,10 @@ GOCRON := schedule/gocronlock
 # Likewise for tusd.
 TUSD := mutex/tusdlock
 
+# Likewise for the AWS SDK, and for the example that uses it with tusd.
+S3ARBITER := arbiter/s3arbiter
+UPLOADS   := examples/tusd
+
 # What a stranger has: a module that uses only what is exported.
 STRANGER := examples/stranger
 
@@ -34,7 +38,7 @@ SERVICE := examples/service
 TOOLS := tools
 TOOL  := $(GO) tool -modfile=$(TOOLS)/go.mod
 
-MODULES := . $(TOOLS) $(STORES) $(GOCRON) $(TUSD) $(STRANGER) $(SERVICE) bench
+MODULES := . $(TOOLS) $(STORES) $(GOCRON) $(TUSD) $(S3ARBITER) $(UPLOADS) $(STRANGER) $(SERVICE) bench
 
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
@@ -71,6 +75,7 @@ test-modules: test-small-modules
 test-small-modules:
 	$(GO) -C $(GOCRON) test -vet=off ./...
 	$(GO) -C $(TUSD) test -vet=off ./...
+	$(GO) -C $(S3ARBITER) test -vet=off ./...
 	$(GO) -C $(STRANGER) test -vet=off ./...
 	$(GO) -C $(SERVICE) test -vet=off ./...
 	$(GO) -C $(TOOLS) test -vet=off ./release
@@ -94,6 +99,11 @@ stores-galera: ## test fence.DB and the arbiter on two Galera nodes (needs Debia
 .PHONY: stores-mysql
 stores-mysql: ## test fence.DB on Oracle's MySQL (MYSQLD=absolute path of its mysqld)
 	$(GO) -C $(STORES) test -vet=off -run '/^MySQL$$' -skip 'Explore|Bank|Healing' . -servers -mysqld '$(or $(MYSQLD),$(error set MYSQLD))'
+
+.PHONY: buckets
+buckets: ## test s3arbiter on MinIO and SeaweedFS, and a rollout of examples/tusd (each skips without minio or weed in PATH)
+	RAFTLOCK_LONG=1 $(GO) -C $(S3ARBITER) test -vet=off ./...
+	RAFTLOCK_LONG=1 $(GO) -C $(UPLOADS) test -vet=off ./...
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll a running service from the last release to this build, and back (Linux, PostgreSQL)
@@ -123,7 +133,7 @@ race-long: ## run every test under the race detector (LONGPKGS=packages)
 # One at a time: the other systems in the comparison have short election timeouts.
 .PHONY: slow-checks
 slow-checks: ## what .ci/run leaves out: the long tests, all of make race, more seeds, installs, torture, the module bench
-	$(MAKE) --keep-going -j1 long-only race sim test-install torture compare-check SEEDS=400 DURATION=1m
+	$(MAKE) --keep-going -j1 long-only race sim test-install buckets torture compare-check SEEDS=400 DURATION=1m
 
 .PHONY: nightly
 nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
@@ -188,7 +198,7 @@ vuln: ## fail if a dependency's package has a known vulnerability; STRICT=yes: a
 	scripts/vuln.sh
 
 .PHONY: tag
-tag: ## let gocronlock and tusdlock require VERSION, commit that, and tag all three modules
+tag: ## let gocronlock, tusdlock and s3arbiter require VERSION, commit that, and tag all four modules
 	scripts/tag.sh '$(VERSION)'
 
 .PHONY: release

@@ -35,6 +35,8 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: "26.x"
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO with it
+        if: matrix.stages == 'modules stores'
       - name: Let strace attach to the members that the tests start
         run: sudo sysctl kernel.yama.ptrace_scope=0
       - name: Let Chromium make the user namespace of its sandbox

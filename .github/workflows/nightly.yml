@@ -28,6 +28,8 @@ jobs:
         run: sudo sysctl kernel.yama.ptrace_scope=0
       - name: Let Chromium make the user namespace of its sandbox
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - uses: mamba-org/setup-micromamba@v2
+      - run: scripts/install-minio.sh >>"$GITHUB_PATH"
       - run: .ci/run tools
       - run: make slow-checks
       - run: make nightly

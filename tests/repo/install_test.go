@@ -106,7 +106,7 @@ func TestModuleCanBeInstalledByVersion(t *testing.T) {
 func TestAdaptersRequireNoPlaceholderVersion(t *testing.T) {
 	t.Chdir(moduleRoot)
 	placeholder := regexp.MustCompile(regexp.QuoteMeta(module) + ` v0\.0\.0(\s|-00010101)`)
-	for _, file := range []string{"schedule/gocronlock/go.mod", "mutex/tusdlock/go.mod"} {
+	for _, file := range []string{"schedule/gocronlock/go.mod", "mutex/tusdlock/go.mod", "arbiter/s3arbiter/go.mod"} {
 		if found := placeholder.FindString(readText(t, file)); found != "" {
 			t.Errorf("%s requires %q: name a published version", file, found)
 		}

@@ -40,7 +40,8 @@
 //
 // Most services set only Arbiter in their [Config]. The instances then find each other through
 // one row in the database, and the cluster starts and recovers by itself. If the database is down for
-// longer than ArbiterGrace, by default a minute, all locks stop until it is back.
+// longer than ArbiterGrace, by default a minute, all locks stop until it is back. Without a SQL database, the
+// arbiter can be an object in an S3 bucket, or a Kubernetes Lease.
 //
 // There are three other modes:
 //

@@ -25,6 +25,7 @@ var claims = []claim{
 	{page: "README.md", source: "examples/service/smallest/main.go", file: "tests/repo/docs_test.go", test: "TestReadmeProgramCompiles"},
 	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "tests/repo/docs_test.go", test: "TestReadmeCommands"},
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
+	{page: "docs/guides/without-sql.md", source: "examples/tusd/main.go", file: "examples/tusd/main_linux_test.go", test: "TestLongRolloutKeepsOpenUploads"},
 	{page: "docs/guides/testing.md", source: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", prefix: "s.Invariant(", source: "tests/stores/explore_commit_test.go", test: "TestExploreEndsAtTheFirstViolation"},
 	{page: "docs/reference/explore.md", prefix: "conn, err := grpc", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},

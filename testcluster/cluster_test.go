@@ -135,6 +135,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/base/asciijson",    // likewise
 		"github.com/raftlock/raftlock/arbiter",                    // likewise
 		"github.com/raftlock/raftlock/fence",                      // for arbiter; both use only the standard library
+		"github.com/raftlock/raftlock/internal/base/dbsupport",    // for fence
 		"github.com/raftlock/raftlock/internal/jobrecord",         // for RequireReleased
 		"github.com/raftlock/raftlock/internal/grouprecord",       // for guard
 		"github.com/raftlock/raftlock/internal/base/connlimit",

@@ -6,13 +6,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/internal/testutil/wrappers"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 func (f *fixture) candidate(c client.RaftLockClient, id string, fn func(context.Context, int64) error, opts ...Option) (*Election, func()) {
@@ -210,6 +213,93 @@ func TestPreferredCandidateTakesOverWhenItHasStayed(t *testing.T) {
 		preferred, _ := f.candidate(f.Client(), "preferred", nil, WithPreference(1, after))
 		if took := f.handOver(after+5*time.Second, standIn, preferred); took < after+2*time.Second {
 			f.Errorf("it took only %v", took)
+		}
+	})
+}
+
+func TestPreferredCandidateThatFailsLeavesTheLeaderAloneUntilItRecovers(t *testing.T) {
+	const after = 10 * time.Second
+	for _, priorities := range [][2]int32{{0, 1}, {-5, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testcluster.New(t, 1)
+			ctx, stop := context.WithCancel(t.Context())
+			var candidates sync.WaitGroup
+			defer candidates.Wait()
+			defer stop()
+			var terms atomic.Int32
+			standIn := NewElection(c.Client(), "g", WithPreference(priorities[0], after))
+			candidates.Go(func() { _ = standIn.Run(ctx, func(context.Context, int64) error { terms.Add(1); return nil }) })
+			time.Sleep(time.Second)
+			recovers := time.Now().Add(30 * time.Minute)
+			preferred := NewElection(c.Client(), "g", WithPreference(priorities[1], after), OnError(func(string, error) {}))
+			candidates.Go(func() {
+				_ = preferred.Run(ctx, func(context.Context, int64) error {
+					if time.Now().Before(recovers) {
+						return errors.New("the mail server is down")
+					}
+					return nil
+				})
+			})
+			if time.Sleep(time.Until(recovers)); terms.Load() != 6 || !standIn.IsLeader() { // after 0, 2, 6, 14 and 24 min
+				t.Errorf("priorities %v: the healthy leader was interrupted %d times", priorities, terms.Load()-1)
+			}
+			if time.Sleep(6 * time.Minute); !preferred.IsLeader() {
+				t.Errorf("priorities %v: the preferred candidate has recovered, but does not lead", priorities)
+			}
+		})
+	}
+}
+
+func TestLeadWithAPriorityThatFailsLeavesTheLeaderAlone(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		var failures atomic.Int32
+		standIn, _ := f.candidate(f.Client(), "stand-in", nil, WithPreference(0, time.Second))
+		f.background(func(ctx context.Context) error {
+			return client.Lead(ctx, f.Client(), "g", func(context.Context, int64) error {
+				failures.Add(1)
+				return errors.New("the mail server is down")
+			}, client.WithPriority(1))
+		})
+		if time.Sleep(time.Minute); failures.Load() != 1 || !standIn.IsLeader() {
+			f.Errorf("the healthy leader was interrupted %d times", failures.Load())
+		}
+	})
+}
+
+// Its term must also outlast the return of its priority.
+func TestPreferredCandidateThatHasFailedStillFillsAVacancy(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		var terms atomic.Int32
+		preferred, _ := f.candidate(f.Client(), "preferred", func(context.Context, int64) error {
+			if terms.Add(1) == 1 {
+				return errors.New("the mail server is down")
+			}
+			return nil
+		}, WithPreference(1, time.Second), OnError(func(string, error) {}))
+		time.Sleep(time.Second)
+		f.candidate(f.Client(), "stand-in", nil, WithPreference(0, time.Second))
+		if time.Sleep(3 * time.Minute); !preferred.IsLeader() || terms.Load() != 2 {
+			f.Errorf("it leads: %v, in its term %d", preferred.IsLeader(), terms.Load())
+		}
+	})
+}
+
+func TestPreferredCandidateKeepsItsPriorityAfterALostLock(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		const after = 5 * time.Second
+		c := f.Client()
+		preferred, _ := f.candidate(c, "preferred", func(ctx context.Context, _ int64) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}, WithPreference(1, after))
+		standIn, _ := f.candidate(f.Client(), "stand-in", nil, WithPreference(0, after))
+		c.Cut()
+		if time.Sleep(20 * time.Second); !standIn.IsLeader() {
+			f.Fatal("the stand-in does not lead")
+		}
+		c.Mend()
+		if time.Sleep(after + 15*time.Second); !preferred.IsLeader() {
+			f.Error("the preferred candidate does not lead again")
 		}
 	})
 }

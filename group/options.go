@@ -43,8 +43,8 @@ func WithMetadata(metadata map[string]string) Option {
 }
 
 // WithTTL sets how long a crashed instance keeps its leadership, its items and its entry in the
-// group. An election's default is that of [client.Lead]. The others have 10 s, or the cluster's
-// Limits.DefaultTTL if that is lower. See [client.WithTTL].
+// group. The default is 10 s. An election follows the cluster's Limits.LeaderTTL, and the others
+// a lower Limits.DefaultTTL. See [client.WithTTL].
 func WithTTL(ttl time.Duration) Option { return func(p *participant) { p.ttl = client.WithTTL(ttl) } }
 
 // OnError sets a function that [Announce] and [Spread] call for each failure that does not make
@@ -60,6 +60,9 @@ func OnError(report func(item string, err error)) Option {
 // once a candidate with a higher priority has waited for the duration after. If there is no leader,
 // the candidate with the highest priority wins immediately. A preferred candidate takes the
 // leadership over even after it has resigned.
+//
+// After an error of its function, a candidate has the lowest priority for 2 min, so that it leaves a healthy
+// leader alone. That time doubles with each further error, up to 10 min.
 //
 // Only a leader with this option resigns, so pass it to all candidates. Use priority 0 for those
 // that are not preferred.

@@ -20,13 +20,11 @@ import (
 // After a failure, the lease is discarded. Handles are older than that, and their users' mocks
 // expect no further call. So a handle discards only if its client is real: one of ours has
 // made the grant, or the error is a ClientError.
-func (l *holder) release(ctx context.Context) (err error) {
-	l.end(errReleased) // first: ctx may be that of the work, and end with the lease
-	if ctx.Err() != nil {
-		err = afterWork(ctx, l.client, l.releaseOnce)
-	} else {
-		err = l.releaseOnce(ctx)
-	}
+func (l *holder) release(ctx context.Context) error { return holderSet{l}.release(ctx) }
+
+// releaseWithin is release for a lease that has ended. If ctx is done, it only discards the lease.
+func (l *holder) releaseWithin(ctx context.Context) error {
+	err := l.releaseOnce(ctx)
 	if _, fromClient := errors.AsType[*ClientError](err); l.isLeftOver(err) && (fromClient || !l.ofMock) {
 		l.discard(ctx, holdPause)
 	}

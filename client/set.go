@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"runtime"
@@ -26,8 +27,9 @@ import (
 //
 // Free locks are acquired up to 1 024 at a time, so a thousand take only a few round trips. If one of
 // them is busy, the call releases those after it again, and waits. So it can hold a lock for a moment
-// without getting the set, and a call with [NoWait] that comes just then finds that lock held. If the
-// wait ends, the error names the lock that was busy.
+// without getting the set, and a call with [NoWait] that comes just then finds that lock held. Two
+// overlapping sets with NoWait can even both fail, unless their first name is the same. If the wait ends,
+// the error names the lock that was busy.
 //
 // WithWait limits the total wait, and the other options apply to each lock. After a timeout, Hold
 // takes up to 500 ms more to release the locks that it has acquired. If one lock expires while Hold
@@ -47,6 +49,8 @@ const (
 	// maxCallsAtOnce bounds the calls that a set has under way. They fill one entry of the log, so
 	// a renewal of another caller waits for no more than that.
 	maxCallsAtOnce = 1024
+	// narrowing divides that number each time that a limit of the cluster has refused a call.
+	narrowing = 4
 )
 
 // holderSet has the leases of one hold, in the order of their names.
@@ -115,32 +119,55 @@ func (s holderSet) loss() error {
 	return nil
 }
 
+// release ends the leases and gives their grants back; see holder.release.
 func (s holderSet) release(ctx context.Context) error {
+	for _, l := range s {
+		l.end(errReleased) // first: ctx may be that of the work, and end with a lease
+	}
+	if ctx.Err() != nil {
+		return afterWork(ctx, s[0].client, s.releaseWithin)
+	}
+	return s.releaseWithin(ctx)
+}
+
+func (s holderSet) releaseWithin(ctx context.Context) error {
 	if len(s) == 1 {
-		return s[0].release(ctx)
+		return s[0].releaseWithin(ctx)
 	}
-	for _, l := range s { // all at once, so that none is renewed while it waits for its call
-		l.end(errReleased)
-	}
-	return s.each(func(l *holder) error { return l.release(ctx) })
+	return s.each(ctx, func(l *holder) error { return l.releaseWithin(ctx) })
 }
 
-// each makes one call for each lease; see atOnce.
-func (s holderSet) each(call func(*holder) error) error {
-	return atOnce(len(s), func(i int) error { return call(s[i]) })
+// each makes one call for each lease, many at a time, and returns the first error. The set itself may
+// exceed a limit of the cluster. So calls that meet one are repeated, fewer at a time.
+func (s holderSet) each(ctx context.Context, call func(*holder) error) (failed error) {
+	for width := maxCallsAtOnce; len(s) > 0; width /= narrowing {
+		mayRepeat := width > 1 && (len(s) > 1 || width < maxCallsAtOnce)
+		var limited holderSet
+		for i, err := range atOnce(len(s), width, func(i int) error { return call(s[i]) }) {
+			if mayRepeat && errors.Is(err, ErrRateLimit) && ctx.Err() == nil {
+				limited = append(limited, s[i])
+			} else {
+				failed = cmp.Or(failed, err)
+			}
+		}
+		if s = limited; len(s) > 0 {
+			s[0].clock.Sleep(ctx, holdPause)
+		}
+	}
+	return failed
 }
 
-// atOnce makes n calls, up to maxCallsAtOnce at a time, and returns the error of the first that has failed.
+// atOnce makes n calls, up to width at a time, and returns their errors.
 // If one panics or calls runtime.Goexit, as a wrapper of the client may, atOnce does the same after the others.
-func atOnce(n int, call func(i int) error) error {
+func atOnce(n, width int, call func(i int) error) []error {
 	if n == 1 {
-		return call(0)
+		return []error{call(0)}
 	}
 	errs := make([]error, n)
 	var next atomic.Int64
 	var broke atomic.Pointer[any]
 	var workers sync.WaitGroup
-	for range min(n, maxCallsAtOnce) {
+	for range min(n, width) {
 		workers.Go(func() {
 			returned := false
 			defer func() {
@@ -161,7 +188,7 @@ func atOnce(n int, call func(i int) error) error {
 	case p != nil:
 		runtime.Goexit()
 	}
-	return cmp.Or(errs...)
+	return errs
 }
 
 // onEnd has end called when any lock of the set ends.

@@ -33,6 +33,7 @@ type setAcquisition struct {
 	// spareTries is how many more tries may be in vain. Each lock that is kept adds one. So the calls
 	// grow in proportion to the set, however many of its locks are busy.
 	spareTries int
+	width      int // how many locks it tries at once
 }
 
 // takeAll takes the locks of a hold and starts their renewals. After an error it has
@@ -51,7 +52,7 @@ func (o *holdOptions) takeAll(ctx context.Context, c RaftLockClient, begun time.
 func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.Time) (holderSet, error) {
 	wait, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	a := &setAcquisition{holdOptions: o, client: c, clock: clientenv.Clock(c), begun: begun, stop: stop, spareTries: 2 * len(o.names)}
+	a := &setAcquisition{holdOptions: o, client: c, clock: clientenv.Clock(c), begun: begun, stop: stop, spareTries: 2 * len(o.names), width: maxCallsAtOnce}
 	var err error
 	guard(a.granted, func() { err = a.run(wait) })
 	if err != nil {
@@ -70,8 +71,10 @@ func (a *setAcquisition) run(ctx context.Context) error {
 		if err := a.awaitNext(ctx); err != nil {
 			return err
 		}
-		// A wait gets past whatever has stopped a try, or explains it.
-		if err := a.tryFollowing(ctx); err != nil && !a.req.Wait {
+		switch err := a.tryFollowing(ctx); {
+		case errors.Is(err, ErrRateLimit): // the tries themselves may have reached the limit
+			a.width /= narrowing
+		case err != nil && !a.req.Wait: // a wait gets past whatever has stopped a try, or explains it
 			return err
 		}
 	}
@@ -106,7 +109,7 @@ func (a *setAcquisition) awaitNext(ctx context.Context) error {
 func (a *setAcquisition) tryFollowing(ctx context.Context) error {
 	for {
 		names := a.missing()
-		if names = names[:min(len(names), maxCallsAtOnce, a.spareTries)]; len(names) < 2 {
+		if names = names[:min(len(names), a.width, a.spareTries)]; len(names) < 2 {
 			return nil // a wait costs no more than a try
 		}
 		if err := a.try(ctx, names); err != nil {
@@ -129,12 +132,12 @@ func (a *setAcquisition) try(ctx context.Context, names []string) error {
 		a.spareTries -= len(leases) - failed
 		a.extra = slices.DeleteFunc(leases[failed:], func(l *holder) bool { return l == nil })
 	}()
-	return atOnce(len(names), func(i int) (err error) {
+	return cmp.Or(atOnce(len(names), a.width, func(i int) (err error) {
 		one := a.about(names[i])
 		NoWait()(one)
 		leases[i], err = one.take(ctx, a.client, a.begun)
 		return err
-	})
+	})...)
 }
 
 func (a *setAcquisition) keep(leases ...*holder) {
@@ -157,7 +160,7 @@ func (a *setAcquisition) bound(ctx context.Context) (context.Context, context.Ca
 func (a *setAcquisition) confirm(ctx context.Context) error {
 	newest := a.kept.newest()
 	earlier := slices.DeleteFunc(slices.Clone(a.kept), func(l *holder) bool { return l == newest })
-	err := earlier.each(func(l *holder) error {
+	err := earlier.each(ctx, func(l *holder) error {
 		return a.about(l.lockID).prepare(ctx, a.client, a.begun, func(ctx context.Context) error { return l.renew(ctx, l.ttl()) })
 	})
 	return cmp.Or(err, a.kept.loss()) // after a sleep, no timer has told of an expiry yet

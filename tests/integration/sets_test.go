@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
@@ -245,4 +246,35 @@ func TestContextOfASetSeesAnExpiryDuringASuspend(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestFailedReleaseOfALargeSetDelaysDoByFiveSeconds(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		var returned time.Time
+		err := doAll(t.Context(), cl, articles(1100), func(context.Context, int64) error {
+			cl.Cut()
+			returned = time.Now()
+			return nil
+		}, client.WithTTL(longTTL))
+		if err != nil {
+			t.Error(err)
+		}
+		within(t, "the delay", time.Since(returned), 5*time.Second, 5*time.Second+late)
+		cl.Mend()
+		until(t, "the locks are free", func() bool { return heldAtLeader(t, c) == 0 })
+	})
+}
+
+func TestSetGetsPastALimitThatItReachesByItself(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		distant(c)
+		names := articles(300)
+		for _, wait := range []client.HoldOption{client.NoWait(), client.WithWait(20 * time.Second)} {
+			timeOfDo(t, c.Client(), names[0], client.And(names[1:]...), wait)
+			if n := heldAtLeader(t, c); n != 0 {
+				t.Errorf("%d locks are still held", n)
+			}
+		}
+	}, testcluster.WithLimits(raftlock.Limits{Pending: 64}))
 }

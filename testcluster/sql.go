@@ -27,8 +27,9 @@ import (
 // another connection has a transaction open, or has ever taken a session lock. So a slow statement
 // can take minutes of virtual time.
 //
-// Results are read into memory at once. The driver does not get the caller's context, and
-// [sql.Conn.Raw] does not expose its connection. Use a transaction from one goroutine at a time.
+// Results are read into memory at once. With pgx, Scan still fills slices, maps and structs as that
+// driver does. The driver does not get the caller's context, and [sql.Conn.Raw] does not expose its
+// connection. Use a transaction from one goroutine at a time.
 func (p *Process) OpenDB(driverName, dataSource string) (*sql.DB, error) {
 	s := p.scenario
 	s.mu.Lock()

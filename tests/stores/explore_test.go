@@ -146,6 +146,7 @@ func TestExplorePostgreSQL(t *testing.T) {
 		checkMistake(t, server, name)
 	}
 	checkOpenDB(t, server)
+	t.Run("scans", func(t *testing.T) { checkScansOfPgx(t, server) })
 }
 
 // fakeAccount takes the two steps of a deposit, on a store that costs nothing.

@@ -19,6 +19,7 @@ var selects = regexp.MustCompile(`(?i)^\s*select\b`)
 type conn struct {
 	*session
 	stepper Stepper
+	types   typeMap // nil unless the driver is pgx
 	// txContext is that of the open transaction. When it ends, database/sql waits for the running
 	// statement with a mutex, which stops virtual time. So that statement must return at once.
 	txContext    context.Context

@@ -89,8 +89,13 @@ func (p *Pool) Connect(ctx context.Context) (driver.Conn, error) {
 	err := ErrDead
 	if p.process.Life.Err() == nil {
 		err = c.call(ctx, func() (err error) {
-			c.conn, err = p.real.Conn(context.Background())
-			return err
+			if c.conn, err = p.real.Conn(context.Background()); err != nil {
+				return err
+			}
+			return c.conn.Raw(func(driverConn any) error {
+				c.types = typeMapOf(driverConn)
+				return nil
+			})
 		})
 	}
 	if err != nil {

@@ -3,12 +3,19 @@ package sqldriver
 import (
 	"database/sql"
 	"database/sql/driver"
+	"errors"
 	"io"
 	"reflect"
 )
 
 // memoryRows is the result of a query in memory, so that reading it waits for nothing, and holds no lock.
-type memoryRows struct{ sets []resultSet }
+type memoryRows struct {
+	conn *conn
+	sets []resultSet
+	row  []any // the current one
+}
+
+var _ driver.RowsColumnScanner = (*memoryRows)(nil)
 
 type resultSet struct {
 	columns []*sql.ColumnType
@@ -44,16 +51,26 @@ func (r *memoryRows) Columns() (names []string) {
 	return names
 }
 
-func (r *memoryRows) Next(row []driver.Value) error {
+// database/sql does not call Next of rows that have NextRow.
+func (r *memoryRows) Next([]driver.Value) error { return errors.ErrUnsupported }
+
+func (r *memoryRows) NextRow() error {
 	set := &r.sets[0]
 	if len(set.rows) == 0 {
 		return io.EOF
 	}
-	for i, value := range set.rows[0] {
-		row[i] = value
-	}
-	set.rows = set.rows[1:]
+	r.row, set.rows = set.rows[0], set.rows[1:]
 	return nil
+}
+
+func (r *memoryRows) ScanColumn(ctx driver.ScanContext, i int, dest any) error {
+	switch {
+	case r.conn.types == nil || isStandardTarget(dest):
+		return sql.ConvertAssign(ctx, dest, r.row[i])
+	case !r.conn.isOpen(): // an abandoned call may still use the type map
+		return sql.ErrConnDone
+	}
+	return scanWith(r.conn.types, r.column(i), r.row[i], dest)
 }
 
 func (r *memoryRows) NextResultSet() error {

@@ -44,7 +44,7 @@ func (s *stmt) ExecContext(ctx context.Context, named []driver.NamedValue) (driv
 
 func (s *stmt) QueryContext(ctx context.Context, named []driver.NamedValue) (driver.Rows, error) {
 	args := argumentsOf(named)
-	var copied memoryRows
+	copied := memoryRows{conn: s.conn}
 	st := &lockcheck.Statement{SQL: s.query, Args: named}
 	err := s.conn.step(ctx, Query, st, func() (err error) {
 		var rows *sql.Rows

@@ -192,7 +192,7 @@ func (h *lockHandle) takeTurn(ctx context.Context, wait bool) error {
 		return nil
 	}
 	if !wait {
-		return h.heldError()
+		return h.heldError("another Acquire of this handle is under way")
 	}
 	select {
 	case h.turn <- struct{}{}:
@@ -206,12 +206,12 @@ func (h *lockHandle) takeTurn(ctx context.Context, wait bool) error {
 }
 
 func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) (_ *holder, err error) {
+	if h.IsHeld() {
+		return nil, h.heldError("this handle already holds the lock; call Renew to extend it, or Release first")
+	}
 	if outer := holderIn(ctx, h.lockID); outer != nil {
 		explain := outer.watchNested(ctx, wait)
 		defer func() { err = explain(err) }()
-	}
-	if h.IsHeld() {
-		return nil, h.heldError()
 	}
 	if old := h.won; old != nil && !old.isSettled() && ctx.Err() == nil {
 		if old.isLeftOver(old.releaseOnce(ctx)) { // or the next grant would wait for what is left of it
@@ -324,6 +324,12 @@ func notHeldError(op string) error {
 	return NewClientError(op, ErrNotLockOwner, pb.ErrorCode_LOCK_NOT_HELD, nil)
 }
 
-func (h *lockHandle) heldError() error {
-	return NewClientError("Acquire", ErrLockHeld, pb.ErrorCode_LOCK_HELD, map[string]string{"owner_id": h.clientID})
+func (h *lockHandle) heldError(why heldByHandle) error {
+	return NewClientError("Acquire", why, pb.ErrorCode_LOCK_HELD, map[string]string{"owner_id": h.clientID})
 }
+
+// heldByHandle is ErrLockHeld with another text, because that of ErrLockHeld blames another client.
+type heldByHandle string
+
+func (why heldByHandle) Error() string { return string(why) }
+func (heldByHandle) Unwrap() error     { return ErrLockHeld }

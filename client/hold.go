@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // HoldOption configures [Hold], [Do], [Lead] or [Once].
@@ -26,6 +27,7 @@ type holdOptions struct {
 	names   []string // all locks of a set, sorted; nil without And
 	leads   bool     // Lead outlasts outages by itself, and warns in its own words
 	bad     error    // the first option that makes no sense
+	noTime  error    // of a wait that is not positive; it counts only while the context lives
 }
 
 // WithTTL sets how long the lock stays held after its last renewal, for example after a crash. The
@@ -67,11 +69,12 @@ func WithTTL(ttl time.Duration) HoldOption {
 // ends by a deadline still returns only at that deadline.
 //
 // If the work has a deadline, choose a wait well below it. Otherwise a busy lock goes to
-// callers that have no time left for their work.
+// callers that have no time left for their work. A wait of zero or less is invalid. But if the
+// context has ended, the call returns that context's error, so you can compute the wait from a deadline.
 func WithWait(longest time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if longest <= 0 {
-			o.refuse("wait", longest, "must be positive; use NoWait")
+			o.noTime = badArgument("Hold", "wait", longest, "must be positive; use NoWait")
 		}
 		o.req.Wait, o.req.WaitTimeout = true, longest
 	}
@@ -169,7 +172,7 @@ func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOpti
 // hold takes a lock for work whose context is a child of parent; ctx bounds the
 // wait alone.
 func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []HoldOption) (*Held, error) {
-	o, err := optionsOf(c, lockID, opts)
+	o, err := optionsOf(ctx, c, lockID, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -177,7 +180,7 @@ func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []H
 }
 
 // optionsOf applies the options, checks them and fills in the defaults.
-func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions, error) {
+func optionsOf(ctx context.Context, c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions, error) {
 	o := &holdOptions{req: AcquireRequest{LockID: strings.Clone(lockID), TTL: defaultTTL, Wait: true}}
 	for _, opt := range opts {
 		opt(o)
@@ -196,11 +199,25 @@ func optionsOf(c RaftLockClient, lockID string, opts []HoldOption) (*holdOptions
 		return nil, badArgument("Hold", "limit", o.req.Limit, "cannot be combined with And, which takes only exclusive locks")
 	case len(o.names) > maxSet:
 		return nil, badArgument("Hold", "locks", len(o.names), fmt.Sprintf("must be at most %d; use several calls, or one lock for the whole group", maxSet))
+	case o.noTime != nil:
+		return nil, cmp.Or(endedBefore(ctx, lockID), o.noTime)
 	case o.req.ClientID == "":
 		o.req.ClientID = diagnostics.WithInstance(processID()+rand.Text()[:randomChars], clientenv.Instance(c))
 	}
 	o.req.TTL = cmp.Or(o.ttl, o.req.TTL)
 	return o, nil
+}
+
+// endedBefore is the error of a call whose context has ended before it began, and nil if that lives.
+func endedBefore(ctx context.Context, lockID string) error {
+	ended := ctx.Err()
+	if deadline, ok := ctx.Deadline(); ended == nil && ok && time.Until(deadline) <= 0 { // its timer is late
+		ended = context.DeadlineExceeded
+	}
+	if ended == nil {
+		return nil
+	}
+	return fmt.Errorf("did not get lock %q: %w", lockID, publicErrors.Of("Acquire", failure.EndedBy(ended, failure.OutcomeNotProposed)))
 }
 
 // errNotNeeded is the error of a check that has found no work to do under the locks.

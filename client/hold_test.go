@@ -744,3 +744,28 @@ func TestHoldBehindAWrapperHasTheNameAndClockOfItsClient(t *testing.T) {
 		is(t, "the hold after its TTL", held.Err(), client.ErrLockLost)
 	})
 }
+
+// lateTimer is a context whose deadline has passed, although it has not ended yet.
+type lateTimer struct{ context.Context }
+
+func (lateTimer) Deadline() (time.Time, bool) { return time.Now(), true }
+
+func TestWaitThatIsUsedUpGivesTheErrorOfItsContext(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		overdue, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		for ctx, want := range map[context.Context]error{
+			cancelled: context.Canceled, overdue: context.DeadlineExceeded, lateTimer{t.Context()}: context.DeadlineExceeded,
+		} {
+			_, err := client.Once(ctx, c.Client(), "a", time.Hour, nothing, client.WithWait(0))
+			for _, err := range []error{err, client.Do(ctx, c.Client(), "a", nothing, client.WithWait(-time.Second))} {
+				is(t, "the error", err, want)
+				isNot(t, "the error", err, client.ErrInvalidArgument, client.ErrOutcomeUnknown)
+			}
+		}
+		is(t, "a wait that is overdue", client.Do(overdue, c.Client(), "a", nothing, client.WithWait(0)), client.ErrTimeout)
+		is(t, "another invalid option", client.Do(overdue, c.Client(), "a", nothing, client.WithWait(0), client.WithMaxHold(0)), client.ErrInvalidArgument)
+	})
+}

@@ -22,25 +22,37 @@ func holderIn(ctx context.Context, lockID string) *holder {
 		if !ok {
 			return nil
 		}
-		if l := work.set.of(lockID); l != nil && l.look() == nil {
+		if l := work.set.of(lockID); l != nil && l.look() == nil && !work.isFinishedPiece() {
 			return l
 		}
 		ctx = work.Context
 	}
 }
 
+// isFinishedPiece reports whether work under Bind is over. Its hold may go on, as that of a kept mutex does.
+func (c *workContext) isFinishedPiece() bool {
+	return c.whole != nil && c.Context.Err() == context.Canceled
+}
+
 // watchNested is for a call that takes l's lock again. Locks are not reentrant, so it may wait for
 // itself. The caller passes the call's error through the function that is returned.
+//
+// A task can outlive the lock under which it was started. So the warning and the error look again.
 func (l *holder) watchNested(ctx context.Context, waits bool) func(error) error {
+	isNested := func() bool {
+		endedByLoss := l.loss() != nil && errors.Is(context.Cause(ctx), ErrLockLost) // it has waited for itself until then
+		return endedByLoss || holderIn(ctx, l.lockID) != nil
+	}
 	warn := func() {
-		if waits {
+		if waits && isNested() {
 			clientenv.Logger(l.client, l.host).WarnContext(ctx, "a call waits for a lock that its caller already holds; locks are not reentrant", "lock", l.lockID)
 		}
 	}
 	timer := l.clock.AfterFunc(nestedAfter, warn)
 	return func(err error) error {
 		unwarned := timer.Stop()
-		if !errors.Is(err, ErrLockHeld) && !errors.Is(err, ErrTimeout) && !wasCancelled(err) {
+		wasBlocked := errors.Is(err, ErrLockHeld) || errors.Is(err, ErrTimeout) || wasCancelled(err)
+		if !wasBlocked || !isNested() {
 			return err
 		}
 		if unwarned {

@@ -51,6 +51,60 @@ func TestNestedLockIsNamed(t *testing.T) {
 	})
 }
 
+func TestTaskThatHasOutlivedItsLockIsNotNested(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, logged := testcluster.New(t, 1, testcluster.WithGRPC()), new(warnings)
+		cfg := c.ClientConfig()
+		cfg.Logger = slog.New(slog.NewTextHandler(logged, nil))
+		cl := c.Dial(cfg)
+		outer := must[*client.Held](t)(client.Hold(t.Context(), cl, "a", client.Shared()))
+		other := must[*client.Held](t)(client.Hold(t.Context(), cl, "a", client.Shared()))
+		defer other.Release(t.Context())
+		time.AfterFunc(time.Second/2, func() { succeeds(t, outer.Release(t.Context())) })
+		piece, finish := other.Bind(t.Context()) // as under a kept mutex
+		finish(nil)
+		for _, work := range []context.Context{outer.Context(), piece} {
+			err := client.Do(context.WithoutCancel(work), cl, "a", nothing, client.WithWait(3*time.Second))
+			if !errors.Is(err, client.ErrLockHeld) || strings.Contains(err.Error(), "already holds") {
+				t.Error(err)
+			}
+		}
+		equal(t, "the warnings", int(logged.Load()), 0)
+	})
+}
+
+func TestCallThatWaitsForItselfUntilTheLockIsLostIsNested(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		outer := must[*client.Held](t)(client.Hold(t.Context(), cl, "a", client.WithMaxHold(2*time.Second)))
+		defer outer.Release(t.Context())
+		if err := client.Do(outer.Context(), cl, "a", nothing); err == nil || !strings.Contains(err.Error(), "already holds") {
+			t.Error(err)
+		}
+	})
+}
+
+func TestHandleThatAcquiresAgainIsToldThatItHasTheLock(t *testing.T) {
+	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
+		first := must[client.LockHandle](t)(client.NewLockHandle(c.Client(), "a", "me"))
+		second := must[client.LockHandle](t)(client.NewLockHandle(c.Client(), "a", "other"))
+		defer first.Close(t.Context())
+		defer second.Close(t.Context())
+		says := func(err error, text string) {
+			t.Helper()
+			if !errors.Is(err, client.ErrLockHeld) || !strings.Contains(err.Error(), text) {
+				t.Errorf("got %v, want %q", err, text)
+			}
+		}
+		succeeds(t, first.Acquire(t.Context(), time.Minute, true))
+		says(first.Acquire(t.Context(), time.Minute, true), "this handle already holds")
+		says(second.Acquire(t.Context(), time.Minute, false), "another client")
+		go second.Acquire(t.Context(), time.Minute, true)
+		synctest.Wait()
+		says(second.Acquire(t.Context(), time.Minute, false), "another Acquire of this handle")
+	})
+}
+
 func TestRemoteClientNamesItsProcessInTheLog(t *testing.T) {
 	host, _ := os.Hostname()
 	for _, instance := range []string{"", "web-1"} {

@@ -64,7 +64,7 @@ const (
 // letting it expire. To run the job again sooner, release that lock by force. If Once does not call
 // fn, it returns at most 500 ms after the limit set by [WithWait].
 func Once(ctx context.Context, c RaftLockClient, name string, period time.Duration, fn func(ctx context.Context, token int64) error, opts ...HoldOption) (ran bool, err error) {
-	o, err := optionsOf(c, name, opts)
+	o, err := optionsOf(ctx, c, name, opts)
 	switch {
 	case err != nil:
 		return false, err

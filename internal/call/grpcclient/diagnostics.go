@@ -49,7 +49,7 @@ func (c *Client) diagnose(ctx context.Context, attempt time.Duration, method str
 		return status.Error(codes.Canceled, "the client is closed")
 	}
 	defer c.Calls.End()
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(c.outgoing(ctx))
 	defer cancel()
 	defer context.AfterFunc(c.life, cancel)()
 	err := status.Error(codes.Unavailable, "no member can be reached")

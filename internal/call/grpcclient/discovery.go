@@ -35,6 +35,7 @@ func (c *Client) offerWatch(call context.Context, answer ...metadata.MD) {
 	}
 	credentials, _ := metadata.FromOutgoingContext(call)
 	credentials.Delete("traceparent") // or that call's trace would never end
+	credentials.Delete("tracestate")
 	credentials.Delete(queuedHeader)
 	go func() {
 		defer c.Calls.End()

@@ -110,5 +110,5 @@ func (c *Client) cancelWait(ctx context.Context, l lane, places chan struct{}, r
 	x := exchange{Options: Options{Quiet: true}, client: c, lock: LockRequest{Request: request}, life: c.cleanup}
 	x.prepare(new(retry.DefaultPolicy()))
 	x.lane, x.places = l, places
-	return x.run(ctx)
+	return x.run(c.outgoing(ctx))
 }

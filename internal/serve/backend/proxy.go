@@ -8,11 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/metadata"
-
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -38,7 +37,7 @@ func needsMember(op string) error {
 }
 
 func (p Proxy) restrict(ctx context.Context, q command.Quota) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, proxyHeader, fmt.Sprintf(proxyFormat, p.Unchecked, q.Locks, q.Waiters, q.Bytes))
+	return callctx.AppendHeader(ctx, proxyHeader, fmt.Sprintf(proxyFormat, p.Unchecked, q.Locks, q.Waiters, q.Bytes))
 }
 
 // relay is restrict for a call that its caller withdraws. A withdrawal by this instance could end
@@ -60,7 +59,7 @@ func (p Proxy) view(ctx context.Context, by Caller) (_ context.Context, applied 
 	if err != nil || len(text) > maxViewBytes {
 		return ctx, false
 	}
-	return metadata.AppendToOutgoingContext(ctx, viewHeader, string(text)), true
+	return callctx.AppendHeader(ctx, viewHeader, string(text)), true
 }
 
 // DefaultTTL returns TTL.
@@ -93,6 +92,9 @@ func (p Proxy) Release(ctx context.Context, by Caller, req *client.ReleaseReques
 	if req.Force { // the member's log knows only this instance
 		req = new(*req)
 		req.Reason = fmt.Sprintf("for %s from %s: %s", by.Name, by.Address, req.Reason)
+	}
+	if p.IsInstance && earlyrelease.OnOrdered(ctx) != nil { // only the stream tells that, and it takes no headers; a release needs no quota
+		return p.Client.Release(ctx, req)
 	}
 	return p.Client.Release(p.restrict(ctx, by.Quota), req)
 }

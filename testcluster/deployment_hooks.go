@@ -1,6 +1,8 @@
 package testcluster
 
 import (
+	"context"
+	"net"
 	"slices"
 	"time"
 
@@ -50,6 +52,12 @@ func (d deploymentHooks) SkewInstance(name string, by time.Duration) {
 }
 
 func (d deploymentHooks) BeginDrain(name string) { d.ending.Go(d.named(name).core.Drain) }
+
+func (d deploymentHooks) Connect(ctx context.Context, address string) (net.Conn, error) {
+	return d.servers.dial(ctx, address)
+}
+
+func (d deploymentHooks) AddressOf(name string) string { return d.named(name).transport.Addr() }
 
 func (d deploymentHooks) DiskOf(name string) *clusterhooks.Disk { return &d.named(name).disk.Disk }
 

@@ -135,7 +135,7 @@ func (x *exchange) invoke(ctx context.Context, message proto.Message, sent *atom
 	if !x.asksMember() {
 		c.offerWatch(ctx, header, trailer)
 	}
-	if x.isLockCall() && c.MayStream(x.bounded) {
+	if x.isLockCall() && c.opensStream(x.bounded) {
 		c.pool.offerStream(c.life, e, c.gate)
 		c.greeting.end()
 	}
@@ -252,6 +252,9 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 	}
 	if unfit {
 		x.at.health.report(suspect, x.Clock.Now())
+	}
+	if isRefused := unfit && !timedOut && x.at.ready(x.lane); isRefused {
+		x.client.leaveRefusing(x.at, x.lane)
 	}
 	if timedOut && opts.Hedge != nil && x.Op == retry.Renew {
 		opts.Hedge(x.at)

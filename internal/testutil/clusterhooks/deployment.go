@@ -1,6 +1,8 @@
 package clusterhooks
 
 import (
+	"context"
+	"net"
 	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
@@ -33,6 +35,10 @@ type DeploymentHooks interface {
 	UseStore(open func() arbiter.PrimaryStore)
 	// KeepAddresses lets Restart and RestartEmpty start an instance at its former address.
 	KeepAddresses()
+	// Connect opens a connection to the client port of an instance, or fails at once if that has ended.
+	Connect(ctx context.Context, address string) (net.Conn, error)
+	// AddressOf returns the address of a running instance.
+	AddressOf(name string) string
 	// DiskOf returns the disk of a running instance. Read or change it only after the instance has ended.
 	DiskOf(name string) *Disk
 }

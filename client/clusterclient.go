@@ -28,6 +28,7 @@ type clusterClient struct {
 	requestTimeout time.Duration
 	metrics        *counters // nil when off
 	releases       callctx.Releases
+	leases         *callctx.Leases
 	listeners      sync.Map
 	outageLog      loglimit.Limiter
 	reporter       *diagnostics.Reporter
@@ -36,7 +37,7 @@ type clusterClient struct {
 var _ grpcclient.Steering = (*clusterClient)(nil)
 
 func newClusterClient(cfg Config, stream bool) (*clusterClient, error) {
-	c := &clusterClient{logger: cfg.Logger, requestTimeout: cfg.RequestTimeout}
+	c := &clusterClient{logger: cfg.Logger, requestTimeout: cfg.RequestTimeout, leases: callctx.LeasesIn(cfg.DialOptions)}
 	network := grpcclient.Config{
 		Endpoints: cfg.Endpoints, DialTimeout: cfg.DialTimeout, RequestTimeout: cfg.RequestTimeout,
 		KeepAlive:      keepalive.ClientParameters{Time: cfg.KeepAlive.Time, Timeout: cfg.KeepAlive.Timeout, PermitWithoutStream: cfg.KeepAlive.PermitWithoutStream},
@@ -115,6 +116,9 @@ func (c *clusterClient) OutageLog() *loglimit.Limiter { return &c.outageLog }
 
 // Releases implements callctx.Host.
 func (c *clusterClient) Releases() *callctx.Releases { return &c.releases }
+
+// Leases implements callctx.Host.
+func (c *clusterClient) Leases() *callctx.Leases { return c.leases }
 
 // Close first waits for the releases that are due, as the Close of a member does.
 func (c *clusterClient) Close() error {

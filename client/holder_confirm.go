@@ -134,5 +134,6 @@ func (l *holder) accept(ctx context.Context, o offer, keep bool) error {
 	if !l.begin(&o, keep) {
 		return expiredError(nil)
 	}
+	l.offerToTest()
 	return nil
 }

@@ -48,6 +48,16 @@ func expiredAfter(loss *pb.Loss, failure error) error {
 	return err
 }
 
+// offerToTest lets testcluster.Cluster.Expire end the lease, if its client belongs to a test's cluster.
+func (l *holder) offerToTest() {
+	if l.host == nil || l.host.Leases() == nil {
+		return
+	}
+	leases := l.host.Leases()
+	leases.Add(l.version, func() { l.end(fmt.Errorf("%w: the test has called Expire", errExpired)) })
+	l.onEnd(func(error) { leases.Remove(l.version) })
+}
+
 // reportLoss counts a loss. With a diagnosis, it also tells the log and the cluster.
 func (l *holder) reportLoss(cause error, diagnosis *pb.Loss) {
 	if errors.Is(cause, ErrMaxHold) {

@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/history"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/join/instance"
 	"github.com/raftlock/raftlock/internal/serve/nodehooks"
@@ -44,6 +45,7 @@ type Cluster struct {
 	members memberList
 	servers *serverSet // nil unless WithGRPC
 	rest    *loop.Rest // nil outside of a bubble
+	leases  callctx.Leases
 	journal journal
 	watch   watch
 	tick    time.Duration // the members' TickInterval
@@ -226,7 +228,7 @@ func (c *Cluster) equip(i int, present map[string]string) raftlock.Config {
 	return raftlock.Config{
 		Name: m.name, ClusterName: clusterName, InitialCluster: m.mu.initial, Readmit: c.readmit,
 		Storage: m.mu.hold, Transport: nic{m.mu.transport, m.mu.hold.process},
-		Logger: c.journal.logger(), Hooks: nodehooks.Hooks{Clock: m.warp.Clock(), Rest: c.rest},
+		Logger: c.journal.logger(), Hooks: nodehooks.Hooks{Clock: m.warp.Clock(), Rest: c.rest, Leases: &c.leases},
 		ClientAddress: c.clientAddress(i), TickInterval: c.tick, Limits: c.limits, Snapshots: c.snaps,
 	}
 }

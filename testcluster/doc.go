@@ -20,6 +20,7 @@
 //
 // Each fault is one method call on the cluster:
 //
+//   - Lost locks: Expire ends a lock at once, also in real time.
 //   - Crashes: Crash, CrashLeader and Restart. LoseUnsynced drops unsynced writes, like a power failure.
 //   - Frozen processes: Pause and Resume.
 //   - Clock drift: SkewRate.

@@ -42,7 +42,7 @@ func (c *Cluster) ClientConfig() client.Config {
 	for i := range c.members.list() {
 		cfg.Endpoints = append(cfg.Endpoints, clientAddress(i))
 	}
-	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(c.servers.dial)}
+	cfg.DialOptions = []grpc.DialOption{grpc.WithContextDialer(c.servers.dial), &c.leases}
 	cfg.Stream = client.StreamOn // as for a program without DialOptions
 	return cfg
 }
@@ -61,7 +61,7 @@ func (c *Cluster) Dial(cfg client.Config) *Client {
 	cl := c.newClient(newMachine())
 	cl.seen = c.watch.client(cl)
 	w := &wire{machine: cl.machine, servers: c.servers}
-	cfg.DialOptions = append(slices.Clone(cfg.DialOptions), grpc.WithContextDialer(w.dial),
+	cfg.DialOptions = append(slices.Clone(cfg.DialOptions), &c.leases, grpc.WithContextDialer(w.dial),
 		grpc.WithChainUnaryInterceptor(w.intercept), grpc.WithChainStreamInterceptor(w.interceptStream))
 	cfg.Logger = cmp.Or(cfg.Logger, cl.logger)
 	remote, err := client.Dial(cfg)

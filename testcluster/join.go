@@ -11,6 +11,8 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/join/instance"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/serve/nodehooks"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 )
 
@@ -27,12 +29,27 @@ func (c hooks) JoinClient(i int) client.Client {
 	return c.clientOf(in)
 }
 
-func (c hooks) NonVoterClient() client.Client {
+func (c hooks) NonVoterClient() client.Client { return c.clientOf(c.startNonVoter()) }
+
+func (c hooks) ServeNonVoter() (address string) {
+	const at = "192.0.2.100:7001"
+	in := c.startNonVoter()
+	c.clientOf(in)
+	service := lockservice.New(lockservice.Config{Backend: in.Backend(), Cluster: in.ClusterID, Leader: in.Leader})
+	c.servers.serve(at, service, newProcess(clock.Clock{}))
+	c.behind(func() {
+		<-c.over
+		c.servers.shut(at).stop()
+	})
+	return at
+}
+
+func (c *Cluster) startNonVoter() *instance.Instance {
 	const name = "nonvoter"
 	addr := c.members.address(name)
 	in, err := c.openInstance(raftlock.Config{
 		Name: name, ClusterName: clusterName, Transport: c.network.Transport(addr),
-		Logger: c.journal.logger(), TickInterval: c.tick, Limits: c.limits,
+		Logger: c.journal.logger(), TickInterval: c.tick, Limits: c.limits, Hooks: nodehooks.Hooks{Leases: &c.leases},
 	}, addr, &instanceDisk{Disk: emptyDisk(), faults: new(faults), process: newProcess(clock.Clock{})})
 	if err != nil {
 		c.tb.Fatalf("testcluster: start an instance: %v", err)
@@ -44,7 +61,7 @@ func (c hooks) NonVoterClient() client.Client {
 		}
 		_ = in.Close() // in memory: no error
 	})
-	return c.clientOf(in)
+	return in
 }
 
 // clientOf returns the client of an instance, when that has heard who votes.

@@ -47,6 +47,7 @@ type Config struct {
 	Suspects func() string
 	Recorder *observe.Recorder
 	Monitor  *monitor.Monitor
+	Leases   *callctx.Leases // nil outside of testcluster
 }
 
 // Member is what all clients of one member share.

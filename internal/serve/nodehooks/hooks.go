@@ -5,6 +5,7 @@ package nodehooks
 import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/storage"
@@ -34,6 +35,8 @@ type Hooks struct {
 	Clock clock.Clock
 	// Rest lets the members skip idle virtual time.
 	Rest *loop.Rest
+	// Leases lets a test end the leases of the holders in this process.
+	Leases *callctx.Leases
 }
 
 // Parts is what the owner gets of its node.

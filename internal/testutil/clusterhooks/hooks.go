@@ -40,6 +40,9 @@ type Hooks interface {
 	JoinClient(i int) client.Client
 	// NonVoterClient starts the one instance without a vote, and returns its client. It needs UseJoin.
 	NonVoterClient() client.Client
+	// ServeNonVoter starts that instance instead with a port for remote clients, and returns its address for Connect.
+	// It needs UseJoin and WithGRPC.
+	ServeNonVoter() (address string)
 	// DiskError is what ends a member whose disk FailDisk broke.
 	DiskError() error
 	// LogText returns what the members have logged lately.

@@ -409,7 +409,7 @@ func TestCloseOfAClient(t *testing.T) {
 		hold(t, cl, "a", "me")
 	}
 	for _, p := range places(t) {
-		if p.joins() { // all callers of an instance share its client
+		if p.joins() && p.name != balanced { // all callers of an instance share its client
 			runAt(t, p, ignoresClose)
 		} else {
 			runAt(t, p, closes)

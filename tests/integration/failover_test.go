@@ -56,6 +56,9 @@ func TestNoLeader(t *testing.T) {
 				if retries > 0 && p.members > 1 {
 					continue // TestNoLeaderForLong
 				}
+				if p.name == balanced {
+					continue // TestInstanceWithoutAVoteRefusesRemoteCallsInAnOutage
+				}
 				runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 					policy := client.DefaultRetryPolicy()
 					policy.MaxRetries, policy.JitterFactor = retries, 0
@@ -85,6 +88,21 @@ func TestNoLeader(t *testing.T) {
 			}
 		})
 	}
+}
+
+// It keeps no call, because its caller may find another instance that serves.
+func TestInstanceWithoutAVoteRefusesRemoteCallsInAnOutage(t *testing.T) {
+	all := allPlaces(t)
+	runAt(t, all[len(all)-1], func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		leaderlessFor(c, 10*time.Second)
+		begun := time.Now()
+		for _, err := range everyCall(t.Context(), cl) {
+			wantError(t, err, client.ErrUnavailable, pb.ErrorCode_UNAVAILABLE, "outcome", "not_proposed")
+		}
+		within(t, "the time of a call with its retries", time.Since(begun)/8, time.Second/2, time.Second)
+		c.Heal()
+		timeOfDo(t, cl, "a", client.WithWait(time.Minute))
+	})
 }
 
 // A client of several members asks all of them in each pass, and its request

@@ -83,9 +83,10 @@ const (
 	joinLeader   = "Join, leader"
 	joinFollower = "Join, follower"
 	joinNonVoter = "Join, no vote"
+	balanced     = "behind a balancer"
 )
 
-func (p place) joins() bool { return p.votes() || p.name == joinNonVoter }
+func (p place) joins() bool { return p.votes() || p.name == joinNonVoter || p.name == balanced }
 
 // votes reports whether the client is that of a voter with Join. It shares that member's faults:
 // it ends with a crash, and a partition cuts it off, too.
@@ -93,11 +94,11 @@ func (p place) votes() bool { return p.name == joinLeader || p.name == joinFollo
 
 // places are the places that a test tries: all in a long run. What a client goes
 // through at the others, it goes through at one of these too. In a usual run, the test's name
-// chooses one role with Join, so each role gets a third of the tests.
+// chooses one role with Join, or the balancer in front of one. So each of those gets a quarter of the tests.
 func places(t *testing.T) []place {
 	all := allPlaces(t)
 	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
-	join := all[6+crc32.ChecksumIEEE([]byte(t.Name()))%3]
+	join := all[6+crc32.ChecksumIEEE([]byte(t.Name()))%4]
 	usual := []place{leader, follower, remoteFollower, overTLS, join}
 	return testsize.Pick(testsize.Raced([]place{follower, overTLS, join}, usual), all)
 }
@@ -132,6 +133,10 @@ func allPlaces(t *testing.T) []place {
 		}},
 		{joinNonVoter, join, 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
 			return streaming(t, clusterhooks.Of(c).NonVoterClient())
+		}},
+		{balanced, slices.Concat(join, grpcOnly()), 1, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
+			hooks := clusterhooks.Of(c) // the longest way: through an instance that forwards each call
+			return streaming(t, clustertest.NewBalancer(hooks.Connect, hooks.ServeNonVoter()).Dial(t, c.ClientConfig()))
 		}},
 	}
 }

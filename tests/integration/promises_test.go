@@ -1,0 +1,199 @@
+package integration_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/mutex"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// What the locks guide and the guarantees promise to a caller of Do, at each kind of client.
+
+func wantNoError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+func wantIs(t *testing.T, err error, targets ...error) {
+	t.Helper()
+	for _, target := range targets {
+		if !errors.Is(err, target) {
+			t.Errorf("got %v, want %v", err, target)
+		}
+	}
+}
+
+func mustHold(t *testing.T, cl client.RaftLockClient, lock string, opts ...client.HoldOption) *client.Held {
+	t.Helper()
+	held, err := client.Hold(t.Context(), cl, lock, opts...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = held.Release(context.Background()) }) // the test may have ended it
+	return held
+}
+
+func untilItEnds(ctx context.Context, _ int64) error {
+	<-ctx.Done()
+	return nil
+}
+
+func TestErrorsOfDoNameTheirCause(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		held := mustHold(t, cl, "busy", client.WithClientID("other"), client.WithMetadata(map[string]string{"city": "Zürich"}))
+		if info := look(t, cl, "busy"); info.OwnerID != "other" || info.Metadata["city"] != "Zürich" {
+			t.Errorf("the lock shows %+v", info)
+		}
+		short := client.WithWait(300 * time.Millisecond)
+		cancelled, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(100*time.Millisecond, cancel)
+		wantIs(t, client.Do(cancelled, cl, "busy", noWork), context.Canceled)
+		wantIs(t, client.Do(limit(t, 300*time.Millisecond), cl, "busy", noWork), context.DeadlineExceeded, client.ErrLockHeld)
+		wantIs(t, client.Do(t.Context(), cl, "busy", noWork, client.NoWait(), client.WithClientID("other")), client.ErrLockHeld)
+		wantIs(t, client.Do(t.Context(), cl, "line\nbreak", noWork), client.ErrInvalidArgument)
+		wantIs(t, client.Do(t.Context(), cl, "free", untilItEnds, client.WithMaxHold(100*time.Millisecond)), client.ErrMaxHold, client.ErrLockLost)
+		set := mutex.New(cl, mutex.WithWait(300*time.Millisecond))
+		defer set.Close(t.Context())
+		for _, call := range []struct {
+			err  error
+			says string
+		}{
+			{client.Do(t.Context(), cl, "busy", noWork, short), "held by other"},
+			{client.Do(t.Context(), cl, "a", noWork, client.And("busy"), short), `"busy"`},
+			{client.Do(held.Context(), cl, "busy", noWork, short), "already holds"},
+			{set.Do(t.Context(), "busy", noWork), "held by other"},
+		} {
+			if wantIs(t, call.err, client.ErrLockHeld, client.ErrTimeout); call.err != nil && !strings.Contains(call.err.Error(), call.says) {
+				t.Errorf("%q does not say %s", call.err, call.says)
+			}
+		}
+		time.Sleep(beat) // a withdrawal is made in the background
+		if info := look(t, cl, "busy"); info.WaiterCount != 0 {
+			t.Errorf("%d calls have stayed in the queue", info.WaiterCount)
+		}
+	})
+}
+
+func TestHolderAndWaitersOutlastAChangeOfLeader(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const ttl = 2 * time.Second
+		held := mustHold(t, cl, "a", client.WithTTL(ttl))
+		var turns alone
+		var order []int
+		var waiters sync.WaitGroup
+		leave := turns.enter(t, held.Token())
+		for i, priority := range []int32{0, 1, 0, 1} {
+			waiters.Go(func() {
+				wantNoError(t, client.Do(t.Context(), cl, "a", func(_ context.Context, token int64) error {
+					defer turns.enter(t, token)()
+					order = append(order, i)
+					return nil
+				}, client.WithPriority(priority)))
+			})
+			time.Sleep(beat)
+		}
+		c.TransferLeadership(follower(c))
+		time.Sleep(ttl + ttl/2)
+		leave()
+		wantNoError(t, held.Release(t.Context()))
+		if waiters.Wait(); !slices.Equal(order, []int{1, 3, 0, 2}) {
+			t.Errorf("the waiters are served in the order %v", order)
+		}
+	})
+}
+
+func TestHolderStopsInAnOutageAndAWaiterGoesOn(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const ttl = time.Second
+		held := mustHold(t, cl, "a", client.WithTTL(ttl))
+		c.Partition()
+		var waiter sync.WaitGroup
+		waiter.Go(func() {
+			wantNoError(t, client.Do(t.Context(), cl, "a", func(_ context.Context, token int64) error {
+				if token <= held.Token() {
+					t.Errorf("token %d follows %d", token, held.Token())
+				}
+				return nil
+			}, client.WithWait(time.Minute)))
+		})
+		err := client.Do(t.Context(), cl, "b", noWork, client.WithWait(ttl))
+		if wantIs(t, err, client.ErrTimeout); errors.Is(err, client.ErrLockHeld) {
+			t.Errorf("an outage looks like a busy lock: %v", err)
+		}
+		wantIs(t, context.Cause(held.Context()), client.ErrLockLost)
+		c.Heal()
+		waiter.Wait()
+	})
+}
+
+func TestKeptMutexMakesWayForAnotherProcess(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		set := mutex.New(cl, mutex.Keep(time.Minute))
+		defer set.Close(t.Context())
+		tokens := map[int64]bool{}
+		for range 2 {
+			wantNoError(t, set.Do(t.Context(), "a", func(_ context.Context, token int64) error {
+				tokens[token] = true
+				return nil
+			}))
+		}
+		if len(tokens) != 1 {
+			t.Errorf("two uses have the tokens %v", tokens)
+		}
+		wantNoError(t, client.Do(t.Context(), c.Client(), "a", noWork, client.WithWait(time.Second)))
+	})
+}
+
+func TestPermitsLimitTheHolders(t *testing.T) {
+	eachPlace(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
+		two := mustHold(t, cl, "a", client.Permits(2, 3))
+		mustHold(t, cl, "a", client.Permits(1, 3))
+		wantIs(t, client.Do(t.Context(), cl, "a", noWork, client.Permits(1, 3), client.NoWait()), client.ErrLockHeld)
+		wantNoError(t, two.Release(t.Context()))
+		wantNoError(t, client.Do(t.Context(), cl, "a", noWork, client.Permits(2, 3), client.NoWait()))
+	})
+}
+
+func TestEmbeddedClientIgnoresMetadata(t *testing.T) {
+	for _, p := range allPlaces(t) {
+		if isEmbedded := !strings.HasPrefix(p.name, "remote") && p.name != balanced; !isEmbedded {
+			continue
+		}
+		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+			distant(c)
+			timeOfHold(t, cl, "warm-up")
+			plain := timeOfDo(t, cl, "a")
+			for _, header := range [][]string{
+				{"authorization", "Bearer of an end user"}, {"x-city", "Zürich"}, {"connection", "keep-alive"},
+				{"raftlock-cluster", "another"}, {"traceparent", "Zürich"},
+			} {
+				ctx, begun := metadata.AppendToOutgoingContext(t.Context(), header...), time.Now()
+				wantNoError(t, client.Do(ctx, cl, "a", noWork))
+				within(t, "the time with "+header[0], time.Since(begun), plain, plain)
+			}
+			ctx := metadata.AppendToOutgoingContext(t.Context(), "x-city", "Zürich")
+			held := mustHold(t, cl, "a")
+			_, err := cl.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"})
+			wantNoError(t, err)
+			waiting, cancel := context.WithCancel(ctx)
+			time.AfterFunc(beat, cancel)
+			wantIs(t, client.Do(waiting, cl, "a", noWork), context.Canceled)
+			time.Sleep(beat)
+			if n := look(t, cl, "a").WaiterCount; n != 0 {
+				t.Error("the cancelled wait is not withdrawn")
+			}
+			wantNoError(t, held.Release(ctx))
+		})
+	}
+}

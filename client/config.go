@@ -87,7 +87,7 @@ type Config struct {
 	// Stream controls whether Acquire, Release and Renew share one gRPC stream, which is much
 	// faster than unary calls. By default they do, unless DialOptions is set. In that case, choose
 	// StreamOn if no unary interceptor needs to see these calls. A call whose context has outgoing
-	// gRPC metadata is always unary.
+	// gRPC metadata is always unary. After a unary release, Do waits for one more round of replication.
 	//
 	// Many simultaneous waiters can take longer to queue with unary calls. If the member has gRPC
 	// interceptors, the client cannot see that a call is queued, and counts it against its

@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/client"
@@ -107,6 +110,30 @@ func TestClientInstanceWithTLSAndAPolicy(t *testing.T) {
 	takeTurn(t, web)
 	if _, err := web.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: "other", ClientID: "a"}); !errors.Is(err, client.ErrPermissionDenied) {
 		t.Errorf("a lock that the policy does not allow: %v", err)
+	}
+}
+
+func TestClientInstanceSendsOnlyTheTraceUnlessItHasDialOptions(t *testing.T) {
+	t.Parallel()
+	const trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	var seen atomic.Value
+	s := newService(t, "n1")
+	cfg := s.config("n1")
+	cfg.ServerOptions = []grpc.ServerOption{grpc.UnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if md, _ := metadata.FromIncomingContext(ctx); strings.HasSuffix(info.FullMethod, "/Acquire") {
+			seen.Store(strings.Join(append(md["traceparent"], md["authorization"]...), " "))
+		}
+		return handle(ctx, req)
+	})}
+	awaitReady(t, "n1", openMember(t, cfg))
+	request := metadata.AppendToOutgoingContext(t.Context(), "traceparent", trace, "authorization", "secret")
+	for want, options := range map[string][]grpc.DialOption{trace: nil, trace + " secret": {grpc.WithUserAgent("web")}} {
+		cfg := s.config("web")
+		cfg.DialOptions = options
+		err := client.Do(request, openMember(t, cfg).Client(), "a", func(context.Context, int64) error { return nil }, client.WithWait(patience))
+		if err != nil || seen.Load() != want {
+			t.Errorf("the member sees %q, want %q: %v", seen.Load(), want, err)
+		}
 	}
 }
 

@@ -27,6 +27,7 @@ var claims = []claim{
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
 	{page: "docs/guides/without-sql.md", source: "examples/tusd/main.go", file: "examples/tusd/main_linux_test.go", test: "TestLongRolloutKeepsOpenUploads"},
 	{page: "docs/guides/testing.md", source: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
+	{page: "docs/guides/testing.md", source: "tests/stores/expire_test.go", test: "TestLateWriteAfterExpireIsRefused"},
 	{page: "docs/guides/testing.md", prefix: "s.Invariant(", source: "tests/stores/explore_commit_test.go", test: "TestExploreEndsAtTheFirstViolation"},
 	{page: "docs/reference/explore.md", prefix: "conn, err := grpc", source: "testcluster/scenario_process_test.go", test: "TestGRPCHandlersHaveStepsAndFaults"},
 	{page: "docs/reference/explore.md", source: "testcluster/explore_guide_test.go", test: "TestProgramsOfTheTestingGuide"},

@@ -152,7 +152,7 @@ func (c *Config) setField(field any, text string) (err error) {
 func (c *Config) checkModeFromEnv() error {
 	switch fixed := c.Standalone || len(c.InitialCluster) > 0; {
 	case !c.hasMode():
-		return errors.New("environment: " + settings.NoMode("RAFTLOCK_ARBITER=kubernetes:NAME", "RAFTLOCK_JOIN", "RAFTLOCK_INITIAL_CLUSTER", "RAFTLOCK_STANDALONE=true"))
+		return errors.New("the environment sets no mode; " + settings.Modes("RAFTLOCK_ARBITER=kubernetes:NAME", "RAFTLOCK_JOIN", "RAFTLOCK_INITIAL_CLUSTER", "RAFTLOCK_STANDALONE=true"))
 	case len(c.Join) > 0 && fixed:
 		return errors.New("the environment sets two modes: with RAFTLOCK_JOIN, remove RAFTLOCK_STANDALONE and RAFTLOCK_INITIAL_CLUSTER")
 	}

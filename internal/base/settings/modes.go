@@ -2,9 +2,9 @@ package settings
 
 import "fmt"
 
-// NoMode lists the modes for an instance that has none. The arguments spell them as fields, variables or flags.
-func NoMode(arbiter, join, initialCluster, standalone string) string {
-	return fmt.Sprintf("no mode is set; choose one: "+
+// Modes lists the modes for an instance that has none. The arguments spell them as fields, variables or flags.
+func Modes(arbiter, join, initialCluster, standalone string) string {
+	return fmt.Sprintf("choose one: "+
 		"%s, for replicas that find each other and recover by themselves; "+
 		"%s, for replicas behind a DNS name, which you bootstrap once; "+
 		"%s, for fixed members with persistent disks; "+
@@ -12,7 +12,7 @@ func NoMode(arbiter, join, initialCluster, standalone string) string {
 		"(https://github.com/raftlock/raftlock/blob/main/docs/guides/other-setups.md)", arbiter, join, initialCluster, standalone)
 }
 
-// NoModeInGo is [NoMode] for the fields of embed.Config.
+// NoModeInGo is the error text for an embed.Config without a mode.
 func NoModeInGo() string {
-	return NoMode("Arbiter (a SQL database, an S3 bucket or a Kubernetes Lease)", "Join", "InitialCluster", "Standalone")
+	return "no mode is set; " + Modes("Arbiter (a SQL database, an S3 bucket or a Kubernetes Lease)", "Join", "InitialCluster", "Standalone")
 }

@@ -53,7 +53,7 @@ func (s *Server) Register(cmd *cobra.Command) {
 func (s *Server) hasAutomaticMembership() bool { return len(s.cfg.Join) > 0 || s.arbiter != "" }
 
 func noMode() string {
-	return settings.NoMode("--arbiter kubernetes:NAME", "--join", "--initial-cluster", "--standalone")
+	return "no mode is set; " + settings.Modes("--arbiter kubernetes:NAME", "--join", "--initial-cluster", "--standalone")
 }
 
 // checkRequired names a flag that the mode needs. Without a mode, a name and a directory may be those of a member that restarts.

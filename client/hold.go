@@ -232,7 +232,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		if err == nil {
 			work, cancel := context.WithCancelCause(parent)
 			set.onEnd(cancel)
-			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, outer: outerWork(parent), set: set, token: set.newest().version}}
+			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, outer: outerWork(parent), set: set, token: set.token()}}
 			if check != nil {
 				guard(func() holderSet { return set }, func() { err = check(h) })
 			}

@@ -75,10 +75,8 @@ func (s holderSet) of(lockID string) *holder {
 	return s[i]
 }
 
-// newest is the lease with the greatest token: tokens grow over all locks.
-func (s holderSet) newest() *holder {
-	return slices.MaxFunc(s, func(a, b *holder) int { return cmp.Compare(a.version, b.version) })
-}
+// token is the greatest token of the set: its last lock is granted last, and tokens grow over all locks.
+func (s holderSet) token() int64 { return s[len(s)-1].version }
 
 // lastLook spares the contexts of a set most of their looks at its leases. The zero value is ready.
 type lastLook struct{ atomic.Pointer[validLook] }

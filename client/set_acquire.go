@@ -18,7 +18,8 @@ import (
 //
 // After each wait, it tries many of the following locks at once, without waiting. It keeps those before the
 // first one that is busy, releases the others, and waits for the busy one. The first lock always gets a
-// wait. So callers of the same set meet there, and a pair costs no extra call.
+// wait, so callers of the same set meet there. So does the last one, whose token is then the greatest. A set
+// of two or three therefore makes no try.
 
 // setAcquisition is how Hold and Do get the locks of a set.
 type setAcquisition struct {
@@ -105,11 +106,11 @@ func (a *setAcquisition) awaitNext(ctx context.Context) error {
 	return nil
 }
 
-// tryFollowing takes missing locks until one is busy, and returns the error of that one.
+// tryFollowing takes missing locks, except the last, until one is busy, and returns the error of that one.
 func (a *setAcquisition) tryFollowing(ctx context.Context) error {
 	for {
 		names := a.missing()
-		if names = names[:min(len(names), a.width, a.spareTries)]; len(names) < 2 {
+		if names = names[:min(max(len(names)-1, 0), a.width, a.spareTries)]; len(names) < 2 {
 			return nil // a wait costs no more than a try
 		}
 		if err := a.try(ctx, names); err != nil {
@@ -154,13 +155,11 @@ func (a *setAcquisition) bound(ctx context.Context) (context.Context, context.Ca
 	return a.clock.WithTimeout(ctx, a.req.WaitTimeout-a.clock.Now().Sub(a.begun))
 }
 
-// confirm renews all locks but the one with the greatest token. The set uses that token for all its locks.
+// confirm renews all locks but the last. The set uses the token of that one for all its locks.
 // That is safe only if nobody else was granted one of them before that token. This process cannot know:
 // it may have been paused without noticing. A renewal asks the cluster.
 func (a *setAcquisition) confirm(ctx context.Context) error {
-	newest := a.kept.newest()
-	earlier := slices.DeleteFunc(slices.Clone(a.kept), func(l *holder) bool { return l == newest })
-	err := earlier.each(ctx, func(l *holder) error {
+	err := a.kept[:len(a.kept)-1].each(ctx, func(l *holder) error {
 		return a.about(l.lockID).prepare(ctx, a.client, a.begun, func(ctx context.Context) error { return l.renew(ctx, l.ttl()) })
 	})
 	return cmp.Or(err, a.kept.loss()) // after a sleep, no timer has told of an expiry yet

@@ -287,7 +287,7 @@ func (w *worker) job(ctx context.Context, lock string) {
 	ttl := client.WithTTL(w.ttl())
 	switch w.d.IntN(3) {
 	case 0:
-		_ = client.Do(ctx, w.c, lock, w.linger, ttl, client.And(w.lock(w.d), w.lock(w.d)), client.WithWait(3*time.Second))
+		_ = client.Do(ctx, w.c, lock, w.linger, ttl, client.And(w.lock(w.d), w.lock(w.d), w.lock(w.d), w.lock(w.d)), client.WithWait(3*time.Second))
 	case 1:
 		_ = client.Lead(ctx, w.c, lock, w.linger, ttl)
 	default:

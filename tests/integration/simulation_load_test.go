@@ -566,11 +566,11 @@ func (n tokenNotes) Acquire(ctx context.Context, req *client.AcquireRequest) (*c
 	return res, err
 }
 
-// set works under up to three locks, and writes to their resources with the token of the set.
+// set works under several locks, and writes to their resources with the token of the set.
 func (w *worker) set() bool {
 	ctx, done := w.limit(4 * time.Second)
 	defer done()
-	locks, notes := []string{w.lock(), w.lock(), w.lock()}, tokenNotes{w.desk, new(sync.Map)}
+	locks, notes := []string{w.lock(), w.lock(), w.lock(), w.lock(), w.lock(), w.lock()}[:2+w.upTo(5)], tokenNotes{w.desk, new(sync.Map)}
 	err := client.Do(ctx, notes, locks[0], func(ctx context.Context, token int64) error {
 		for _, lock := range locks {
 			own, _ := notes.tokens.Load(lock)

@@ -570,7 +570,11 @@ func (n tokenNotes) Acquire(ctx context.Context, req *client.AcquireRequest) (*c
 func (w *worker) set() bool {
 	ctx, done := w.limit(4 * time.Second)
 	defer done()
-	locks, notes := []string{w.lock(), w.lock(), w.lock(), w.lock(), w.lock(), w.lock()}[:2+w.upTo(5)], tokenNotes{w.desk, new(sync.Map)}
+	locks, notes := []string{w.lock(), w.lock()}, tokenNotes{w.desk, new(sync.Map)}
+	others := []string{locks[1]}
+	if w.dice.IntN(2) == 0 { // between a first and a last lock of its own, the set tries those two at once
+		others = append(others, "first/"+w.name, "rear/"+w.name)
+	}
 	err := client.Do(ctx, notes, locks[0], func(ctx context.Context, token int64) error {
 		for _, lock := range locks {
 			own, _ := notes.tokens.Load(lock)
@@ -579,7 +583,7 @@ func (w *worker) set() bool {
 		}
 		pause(ctx, w.upTo(200*time.Millisecond))
 		return nil
-	}, client.And(locks[1:]...), client.WithTTL(w.leaseTTL()))
+	}, client.And(others...), client.WithTTL(w.leaseTTL()))
 	return err == nil && locks[0] != locks[1]
 }
 

@@ -90,10 +90,9 @@ type Node struct {
 
 // The timeouts of Close.
 const (
-	closeLimit    = 5 * time.Second         // in total
-	releaseLimit  = 1500 * time.Millisecond // for the commit of releases that client.Do has not waited for
-	withdrawLimit = time.Second             // for taking cancelled calls out of their queues
-	handOverLimit = 2 * time.Second         // for transferring the leadership
+	closeLimit    = 5 * time.Second // in total
+	withdrawLimit = time.Second     // for taking cancelled calls out of their queues
+	handOverLimit = 2 * time.Second // for transferring the leadership
 )
 
 // Open starts or restarts a member. It takes ownership of cfg.Storage and cfg.Transport, even if it
@@ -250,15 +249,18 @@ func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 	return s.index, s.hash, err
 }
 
-// Close shuts the member down, which takes at most 5 s. It waits up to 1.5 s for the releases of
-// client.Do to be committed, and up to 1 s for cancelled calls to be withdrawn. It then transfers the
-// leadership, fails pending calls with [ErrClosed], and closes the transport and the storage. It
-// returns the first error from closing those. Further calls wait for the first, and return the same
-// result.
+// Close shuts the member down, which takes at most 5 s. It waits up to 1 s for cancelled calls to
+// be withdrawn, transfers the leadership, fails pending calls with [ErrClosed], and closes the
+// transport and the storage. It returns the first error from closing those. Further calls wait for
+// the first, and return the same result.
+//
+// If client.Do has just returned, Close first waits for the commit of its release. That takes a few
+// milliseconds, or up to 3 s more if the leader fails just then.
 //
 // Close does not release any locks. Helpers such as client.Hold withdraw their requests when they
 // return, so let them return first. Otherwise a lock may stay held until its TTL expires.
 func (n *Node) Close() error {
+	n.local.AwaitEarlyReleases()
 	limit := n.life.Clock.NewTimer(closeLimit)
 	defer limit.Stop()
 	n.mu.Lock()
@@ -266,7 +268,6 @@ func (n *Node) Close() error {
 	n.closing = true
 	n.mu.Unlock()
 	if first {
-		n.local.AwaitEarlyReleases(releaseLimit)
 		n.local.AwaitWithdrawals(withdrawLimit)
 		n.loop.HandOver(handOverLimit)
 		n.life.End(ErrClosed)

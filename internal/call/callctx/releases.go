@@ -159,9 +159,9 @@ func (r *Releases) beginAwait() (awaited chan struct{}, isFirst bool) {
 	return r.awaited, isFirst
 }
 
-// AwaitEarly waits for the releases that have outlasted their callers, for d at most, or until ended is
-// closed. It is for a Close that waits for nothing else, and returns at once if Await has had that task.
-func (r *Releases) AwaitEarly(d time.Duration, ended <-chan struct{}) {
+// AwaitEarly waits for the releases that have outlasted their callers, for ReleaseWait at most, or until ended
+// is closed. It is for a Close that waits for nothing else, and returns at once if Await has had that task.
+func (r *Releases) AwaitEarly(ended <-chan struct{}) {
 	if chans.IsClosed(r.Closing()) {
 		return
 	}
@@ -170,7 +170,7 @@ func (r *Releases) AwaitEarly(d time.Duration, ended <-chan struct{}) {
 		_, isEarly := work.(earlyRelease)
 		return !isEarly
 	})
-	r.awaitDue(known, time.Now().Add(d), ended)
+	r.awaitDue(known, time.Now().Add(ReleaseWait), ended)
 }
 
 func (r *Releases) awaitDue(known map[any]Work, limit time.Time, ended <-chan struct{}) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -57,9 +58,18 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	var err error
 	guard(a.granted, func() { err = a.run(wait) })
 	if err != nil {
-		return a.granted(), o.giveUp(ctx, a.granted(), begun, err)
+		return a.granted(), a.withProgress(o.giveUp(ctx, a.granted(), begun, err))
 	}
 	return a.kept, nil
+}
+
+// withProgress tells a wait that is too short for a large set from an outage.
+func (a *setAcquisition) withProgress(err error) error {
+	ranOutOfTime := errors.Is(err, ErrTimeout) && !errors.Is(err, ErrLockHeld)
+	if !ranOutOfTime || len(a.kept) < maxCallsAtOnce {
+		return err
+	}
+	return fmt.Errorf("%w; the call had got %d of its %d locks, so it may only need more time", err, len(a.kept), len(a.names))
 }
 
 func (a *setAcquisition) granted() holderSet { return slices.Concat(a.kept, a.extra) }

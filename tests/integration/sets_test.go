@@ -218,6 +218,17 @@ func TestLongLargestSet(t *testing.T) {
 	largeSet(t, 100_000, 40*time.Second)
 }
 
+func TestWaitThatIsTooShortForASetSaysHowFarItGot(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		distant(c)
+		err := doAll(t.Context(), c.Client(), articles(5000), noWork, client.WithWait(15*hop))
+		if !errors.Is(err, client.ErrTimeout) || !strings.Contains(err.Error(), "of its 5000 locks") {
+			t.Error(err)
+		}
+		until(t, "the locks are free", func() bool { return heldAtLeader(t, c) == 0 })
+	})
+}
+
 func TestLargerSetIsRefusedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		noCalls := struct{ client.RaftLockClient }{}

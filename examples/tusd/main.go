@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"regexp"
 	"syscall"
 	"time"
 
@@ -45,13 +46,25 @@ func main() {
 			return err
 		}
 		mux := http.NewServeMux()
-		mux.Handle("/files/", http.StripPrefix("/files/", uploads))
+		mux.Handle("/files/", withinPrefix(http.StripPrefix("/files/", uploads)))
 		mux.Handle("/readyz", member.HealthHandler())
 		return serve(ctx, mux)
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+// withinPrefix refuses an upload ID like ..%2Fraftlock, which ServeMux and tusd pass on, and SeaweedFS resolves.
+func withinPrefix(uploads http.Handler) http.Handler {
+	parent := regexp.MustCompile(`[/\\]\.\.[/\\+]`) // the object's key ends at a +
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if parent.MatchString(r.URL.Path) {
+			http.NotFound(w, r)
+			return
+		}
+		uploads.ServeHTTP(w, r)
+	})
 }
 
 // serve interrupts open uploads when ctx ends, and waits until they are saved and unlocked.

@@ -124,15 +124,20 @@ func (u upload) resume(t *testing.T, at replica, open *sync.WaitGroup) {
 
 const step = 12 << 20
 
-func TestLongRolloutKeepsOpenUploads(t *testing.T) {
-	testsize.LongOnly(t)
-	server := s3test.StartMinIO(t)
+func createBucket(t *testing.T, server string) *s3.Client {
 	bucket := s3.New(s3.Options{
 		BaseEndpoint: &server, UsePathStyle: true, Region: s3test.Region,
 		Credentials: credentials.NewStaticCredentialsProvider(s3test.AccessKey, s3test.SecretKey, ""),
 	})
 	_, err := bucket.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: new(s3test.Bucket)})
 	must(t, err)
+	return bucket
+}
+
+func TestLongRolloutKeepsOpenUploads(t *testing.T) {
+	testsize.LongOnly(t)
+	server := s3test.StartMinIO(t)
+	createBucket(t, server)
 	var open sync.WaitGroup
 	t.Cleanup(open.Wait)
 	replicas := []replica{startReplica(t, server), startReplica(t, server), startReplica(t, server)}
@@ -164,9 +169,26 @@ func TestLongRolloutKeepsOpenUploads(t *testing.T) {
 			t.Errorf("upload %d is corrupt", i)
 		}
 	}
+}
 
-	// tusd deletes the object that an ID names, without asking whether that is an upload.
-	call(t.Context(), http.MethodDelete, replicas[0].url+"/files/raftlock/tusd.check+x", nil)
-	_, err = bucket.HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: new(s3test.Bucket), Key: new("raftlock/tusd.check")})
-	must(t, err)
+// tusd deletes the object that an ID names, without asking whether that is an upload.
+func TestLongUploadIDsStayUnderThePrefix(t *testing.T) {
+	testsize.LongOnly(t)
+	server := s3test.StartSeaweedFS(t)
+	bucket := createBucket(t, server)
+	r := startReplica(t, server)
+	r.awaitReady(t)
+	for _, id := range []string{
+		"raftlock/tusd.check", "..%2Fraftlock%2Ftusd.check", "%2e%2e/raftlock/tusd.check", "..%5Craftlock%5Ctusd.check",
+		"..%252Fraftlock%252Ftusd.check", "a+%2F..%2F..%2Fraftlock%2Ftusd.check", "..",
+	} {
+		status, _, _ := call(t.Context(), http.MethodDelete, r.url+"/files/"+id+"+x", nil)
+		if _, err := bucket.HeadObject(t.Context(), &s3.HeadObjectInput{Bucket: new(s3test.Bucket), Key: new("raftlock/tusd.check")}); err != nil {
+			t.Fatalf("DELETE of %s was answered with %d, and then: %v", id, status, err)
+		}
+	}
+	_, header, _ := call(t.Context(), http.MethodPost, r.url+"/files/", nil, "Upload-Length", "1")
+	if status, _, _ := call(t.Context(), http.MethodDelete, header.Get("Location"), nil); status != http.StatusNoContent {
+		t.Errorf("DELETE of an upload is answered with %d", status)
+	}
 }

@@ -71,10 +71,14 @@ func (s *Server) checkRequired() error {
 }
 
 // shareClientPort serves clients at the port of the peers, unless the command line gives them their own.
-// With certificate files, the rules for policies need that port.
+// With certificate files, the rules for policies need that port. Without --join, the default port stays
+// open too, for programs in the same pod.
 func (s *Server) shareClientPort(cmd *cobra.Command) {
 	hasCertificateFiles := s.cfg.PeerTLSFiles.Cert != "" || s.cfg.ClientTLSFiles.Cert != ""
 	if s.hasAutomaticMembership() && !cmd.Flags().Changed("listen-client") && !hasCertificateFiles {
+		if len(s.cfg.Join) == 0 {
+			s.forwarded = s.cfg.ListenClient
+		}
 		s.cfg.ListenClient = ""
 	}
 }

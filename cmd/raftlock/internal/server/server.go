@@ -38,6 +38,7 @@ type Server struct {
 	api          string
 	level        string
 	logFormat    string
+	forwarded    string // an address whose clients go on to the peer port
 }
 
 // config completes the member's configuration from what the flags say.
@@ -163,6 +164,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 		return exit.New(exit.Failed, flagged(err))
 	}
 	s.guarding.warn(&cfg)
+	defer forwardClients(s.forwarded, m.ClientAddr(), cfg.Logger)()
 	stopHealth, err := httpserver.Listen("--listen-health", s.health, nil, httpserver.MaxProbeHeaders, httpserver.Probes(m.HealthHandler()), cfg.Logger)
 	if err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))

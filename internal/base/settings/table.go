@@ -80,7 +80,7 @@ func Member() []Setting {
 		{Name: "arbiter-grace", Field: "ArbiterGrace", Usage: "with --arbiter: how long locks keep working without the arbiter, and how long a cluster without a quorum waits to recover; default: 1m"},
 
 		{Name: "listen-peer", Field: "ListenPeer", Usage: "`address` to listen on for the other members; default: this member's in --initial-cluster"},
-		{Name: "listen-client", Field: "ListenClient", Default: "127.0.0.1:7001", Usage: "`address` to listen on for clients, host:port; without this flag and certificate files, the peer port serves clients: with --join instead of the default, and with only --arbiter beside it"},
+		{Name: "listen-client", Field: "ListenClient", Default: "127.0.0.1:7001", Usage: "`address` to listen on for clients, host:port; with --join and no certificate files, there is no default, and clients use the peer port; with --arbiter alone, they may use either"},
 		{Name: "advertise-client", Field: "AdvertiseClient", Usage: "`address` at which clients reach this member, if it differs from --listen-client"},
 		{Name: "listen-api", Usage: "`address` of the HTTP lock API; uses the client TLS settings and the policy"},
 		{Name: "listen-http", Usage: "`address` of the status page, /metrics and /health; uses the client TLS settings and the policy"},

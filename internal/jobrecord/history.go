@@ -45,7 +45,7 @@ func (a Attempt) ended() time.Time { return a.Started.Add(time.Duration(a.Millis
 // encode puts the length of the instance's name before it, because any character can occur in it.
 func (a Attempt) encode() string {
 	instance := input.Printable(a.Instance, maxInstance)
-	return Text(fmt.Sprintf("%d,%d,%d,%d,%s,%s,%s%s", a.Due.Unix(), a.Started.UnixMilli(), a.Millis, len(instance), a.Result, a.Request, instance, a.Error))
+	return errorText(fmt.Sprintf("%d,%d,%d,%d,%s,%s,%s%s", a.Due.Unix(), a.Started.UnixMilli(), a.Millis, len(instance), a.Result, a.Request, instance, a.Error))
 }
 
 func decodeAttempt(text string) (_ Attempt, ok bool) {

@@ -119,7 +119,7 @@ func Compare(a, b Record) int {
 
 // Metadata encodes the record.
 func (r Record) Metadata() map[string]string {
-	m := map[string]string{input.JobStateKey: string(r.State), "schedule": Text(r.Schedule), "error": Text(r.Error)}
+	m := map[string]string{input.JobStateKey: string(r.State), "schedule": Text(r.Schedule), "error": errorText(r.Error)}
 	for _, f := range r.times() {
 		if !f.value.IsZero() {
 			m[f.key] = f.value.UTC().Format(time.RFC3339Nano)
@@ -214,4 +214,14 @@ func Text(s string) string {
 		return r
 	}, s)
 	return strings.ToValidUTF8(s[:min(len(s), input.MaxValue)], "")
+}
+
+// errorText is Text, but shows where it has cut.
+func errorText(s string) string {
+	const ellipsis = "…"
+	if len(s) <= input.MaxValue {
+		return Text(s)
+	}
+	text := Text(s)
+	return strings.ToValidUTF8(text[:min(len(text), input.MaxValue-len(ellipsis))], "") + ellipsis
 }

@@ -382,7 +382,7 @@ func (t *table) removeWaiter(l *openLock, w *waiter, kind fsm.EventKind) {
 		t.remember(l.id, w.identity(), rejection{code: pb.ErrorCode_TIMEOUT})
 	}
 	t.events = append(t.events, fsm.Event{Kind: kind, Waiter: w.number, ID: w.identity()})
-	t.waits = append(t.waits, fsm.Wait{Waited: max(0, t.wall-w.joined), Metadata: w.options.pairs()})
+	t.waits = append(t.waits, fsm.Wait{Waited: max(0, t.wall-w.joined), Metadata: w.options.pairs(), Exclusive: !w.options.requestedShare().IsSet()})
 }
 
 // countWaiter changes the length of a lock's queue by 1 or -1.

@@ -139,7 +139,8 @@ type Peer struct {
 // leader counts events, so the sum over all members is the cluster's total.
 type Locks struct {
 	Held, Contested, Waiters int
-	// OldestWait is how long the oldest waiter has been waiting.
+	// OldestWait is how long the oldest waiter has been waiting. If one grant has made
+	// waiters give up for a longer time, with gaps of at most a minute, it is that time.
 	OldestWait time.Duration
 
 	// GrantedAtOnce and GrantedAfterWait count the grants without and with a wait in the queue.

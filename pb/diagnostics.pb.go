@@ -31,6 +31,11 @@ const (
 	Event_FORCED_RELEASE   Event_Kind = 2
 	Event_LEADER_CHANGE    Event_Kind = 3
 	Event_DEADLOCK         Event_Kind = 4
+	// An instance has ended without a shutdown, or is cut off.
+	Event_INSTANCE_LOST Event_Kind = 5
+	// A starting instance has released a leader's lock, because that leader's process had ended.
+	Event_RELEASE_AT_RESTART Event_Kind = 6
+	Event_TAKEOVER           Event_Kind = 7
 )
 
 // Enum value maps for Event_Kind.
@@ -41,13 +46,19 @@ var (
 		2: "FORCED_RELEASE",
 		3: "LEADER_CHANGE",
 		4: "DEADLOCK",
+		5: "INSTANCE_LOST",
+		6: "RELEASE_AT_RESTART",
+		7: "TAKEOVER",
 	}
 	Event_Kind_value = map[string]int32{
-		"KIND_UNSPECIFIED": 0,
-		"EXPIRY":           1,
-		"FORCED_RELEASE":   2,
-		"LEADER_CHANGE":    3,
-		"DEADLOCK":         4,
+		"KIND_UNSPECIFIED":   0,
+		"EXPIRY":             1,
+		"FORCED_RELEASE":     2,
+		"LEADER_CHANGE":      3,
+		"DEADLOCK":           4,
+		"INSTANCE_LOST":      5,
+		"RELEASE_AT_RESTART": 6,
+		"TAKEOVER":           7,
 	}
 )
 
@@ -75,7 +86,7 @@ func (x Event_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Kind.Descriptor instead.
 func (Event_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{3, 0}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{4, 0}
 }
 
 type GetHistoryRequest struct {
@@ -127,7 +138,10 @@ type History struct {
 	// The deadlocks that exist now.
 	Deadlocks []*Deadlock `protobuf:"bytes,5,rep,name=deadlocks,proto3" json:"deadlocks,omitempty"`
 	// Human-readable notes on what is missing from this response, and why.
-	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The grants behind which waiters have given up in the last minute: the 100 that have
+	// blocked them for the longest time. They are as the member that answers has seen them.
+	Blockages     []*Blockage `protobuf:"bytes,7,rep,name=blockages,proto3" json:"blockages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +218,93 @@ func (x *History) GetNotes() []string {
 	return nil
 }
 
+func (x *History) GetBlockages() []*Blockage {
+	if x != nil {
+		return x.Blockages
+	}
+	return nil
+}
+
+// Blockage is a series of waits that have ended in vain behind one grant, with gaps of at
+// most a minute. Standbys do not count.
+type Blockage struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	LockId string                 `protobuf:"bytes,1,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
+	Token  int64                  `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	// When the first of these waits began, and when the last one ended.
+	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	// How many waits have timed out or were cancelled.
+	GaveUp        int64 `protobuf:"varint,5,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Blockage) Reset() {
+	*x = Blockage{}
+	mi := &file_pb_diagnostics_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Blockage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Blockage) ProtoMessage() {}
+
+func (x *Blockage) ProtoReflect() protoreflect.Message {
+	mi := &file_pb_diagnostics_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Blockage.ProtoReflect.Descriptor instead.
+func (*Blockage) Descriptor() ([]byte, []int) {
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Blockage) GetLockId() string {
+	if x != nil {
+		return x.LockId
+	}
+	return ""
+}
+
+func (x *Blockage) GetToken() int64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *Blockage) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Blockage) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *Blockage) GetGaveUp() int64 {
+	if x != nil {
+		return x.GaveUp
+	}
+	return 0
+}
+
 // Contention summarizes the completed waits for one lock, excluding standbys.
 type Contention struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -226,7 +327,7 @@ type Contention struct {
 
 func (x *Contention) Reset() {
 	*x = Contention{}
-	mi := &file_pb_diagnostics_proto_msgTypes[2]
+	mi := &file_pb_diagnostics_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -238,7 +339,7 @@ func (x *Contention) String() string {
 func (*Contention) ProtoMessage() {}
 
 func (x *Contention) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[2]
+	mi := &file_pb_diagnostics_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -251,7 +352,7 @@ func (x *Contention) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Contention.ProtoReflect.Descriptor instead.
 func (*Contention) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{2}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Contention) GetLockId() string {
@@ -321,7 +422,7 @@ type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Event_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=raftlock.Event_Kind" json:"kind,omitempty"`
 	Time  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
-	// The grant that has expired, or was released by force.
+	// The grant that has expired, or was released by somebody else.
 	LockId string `protobuf:"bytes,3,opt,name=lock_id,json=lockId,proto3" json:"lock_id,omitempty"`
 	Holder string `protobuf:"bytes,4,opt,name=holder,proto3" json:"holder,omitempty"`
 	Token  int64  `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`
@@ -334,7 +435,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_pb_diagnostics_proto_msgTypes[3]
+	mi := &file_pb_diagnostics_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -346,7 +447,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[3]
+	mi := &file_pb_diagnostics_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -359,7 +460,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{3}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Event) GetKind() Event_Kind {
@@ -424,7 +525,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_pb_diagnostics_proto_msgTypes[4]
+	mi := &file_pb_diagnostics_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +537,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[4]
+	mi := &file_pb_diagnostics_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +550,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{4}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Deadlock) GetLinks() []*Deadlock_Link {
@@ -476,7 +577,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_pb_diagnostics_proto_msgTypes[5]
+	mi := &file_pb_diagnostics_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +589,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[5]
+	mi := &file_pb_diagnostics_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +602,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{5}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportRequest) GetWaits() []*NestedWait {
@@ -526,7 +627,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_pb_diagnostics_proto_msgTypes[6]
+	mi := &file_pb_diagnostics_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +639,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[6]
+	mi := &file_pb_diagnostics_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +652,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{6}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{7}
 }
 
 // NestedWait is an Acquire that waits while its caller holds another lock. The cluster
@@ -573,7 +674,7 @@ type NestedWait struct {
 
 func (x *NestedWait) Reset() {
 	*x = NestedWait{}
-	mi := &file_pb_diagnostics_proto_msgTypes[7]
+	mi := &file_pb_diagnostics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -585,7 +686,7 @@ func (x *NestedWait) String() string {
 func (*NestedWait) ProtoMessage() {}
 
 func (x *NestedWait) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[7]
+	mi := &file_pb_diagnostics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -598,7 +699,7 @@ func (x *NestedWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NestedWait.ProtoReflect.Descriptor instead.
 func (*NestedWait) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{7}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *NestedWait) GetLockId() string {
@@ -654,14 +755,17 @@ type Loss struct {
 	SchedulingDelay *durationpb.Duration `protobuf:"bytes,4,opt,name=scheduling_delay,json=schedulingDelay,proto3" json:"scheduling_delay,omitempty"`
 	// The holder was running, and did not try to renew.
 	// If none of these three reasons is set, the holder could not reach the cluster.
-	NotRenewed    bool `protobuf:"varint,5,opt,name=not_renewed,json=notRenewed,proto3" json:"not_renewed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NotRenewed bool `protobuf:"varint,5,opt,name=not_renewed,json=notRenewed,proto3" json:"not_renewed,omitempty"`
+	// The holder's process has ended, and its successor has released this lock. Only instances
+	// may set it.
+	ReleasedLockId string `protobuf:"bytes,6,opt,name=released_lock_id,json=releasedLockId,proto3" json:"released_lock_id,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Loss) Reset() {
 	*x = Loss{}
-	mi := &file_pb_diagnostics_proto_msgTypes[8]
+	mi := &file_pb_diagnostics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +777,7 @@ func (x *Loss) String() string {
 func (*Loss) ProtoMessage() {}
 
 func (x *Loss) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[8]
+	mi := &file_pb_diagnostics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +790,7 @@ func (x *Loss) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loss.ProtoReflect.Descriptor instead.
 func (*Loss) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{8}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Loss) GetHolder() string {
@@ -724,6 +828,13 @@ func (x *Loss) GetNotRenewed() bool {
 	return false
 }
 
+func (x *Loss) GetReleasedLockId() string {
+	if x != nil {
+		return x.ReleasedLockId
+	}
+	return ""
+}
+
 // Link is a holder of `lock_id` that waits for another lock.
 type Deadlock_Link struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -738,7 +849,7 @@ type Deadlock_Link struct {
 
 func (x *Deadlock_Link) Reset() {
 	*x = Deadlock_Link{}
-	mi := &file_pb_diagnostics_proto_msgTypes[9]
+	mi := &file_pb_diagnostics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +861,7 @@ func (x *Deadlock_Link) String() string {
 func (*Deadlock_Link) ProtoMessage() {}
 
 func (x *Deadlock_Link) ProtoReflect() protoreflect.Message {
-	mi := &file_pb_diagnostics_proto_msgTypes[9]
+	mi := &file_pb_diagnostics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +874,7 @@ func (x *Deadlock_Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock_Link.ProtoReflect.Descriptor instead.
 func (*Deadlock_Link) Descriptor() ([]byte, []int) {
-	return file_pb_diagnostics_proto_rawDescGZIP(), []int{4, 0}
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{5, 0}
 }
 
 func (x *Deadlock_Link) GetLockId() string {
@@ -799,14 +910,21 @@ var File_pb_diagnostics_proto protoreflect.FileDescriptor
 const file_pb_diagnostics_proto_rawDesc = "" +
 	"\n" +
 	"\x14pb/diagnostics.proto\x12\braftlock\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x13\n" +
-	"\x11GetHistoryRequest\"\x92\x02\n" +
+	"\x11GetHistoryRequest\"\xc4\x02\n" +
 	"\aHistory\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x122\n" +
 	"\tcontended\x18\x03 \x03(\v2\x14.raftlock.ContentionR\tcontended\x12'\n" +
 	"\x06events\x18\x04 \x03(\v2\x0f.raftlock.EventR\x06events\x120\n" +
 	"\tdeadlocks\x18\x05 \x03(\v2\x12.raftlock.DeadlockR\tdeadlocks\x12\x14\n" +
-	"\x05notes\x18\x06 \x03(\tR\x05notes\"\xf6\x02\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\x120\n" +
+	"\tblockages\x18\a \x03(\v2\x12.raftlock.BlockageR\tblockages\"\xb6\x01\n" +
+	"\bBlockage\x12\x17\n" +
+	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\x03R\x05token\x120\n" +
+	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x17\n" +
+	"\agave_up\x18\x05 \x01(\x03R\x06gaveUp\"\xf6\x02\n" +
 	"\n" +
 	"Contention\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +
@@ -818,7 +936,7 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\flongest_wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12<\n" +
 	"\flongest_hold\x18\a \x01(\v2\x19.google.protobuf.DurationR\vlongestHold\x12%\n" +
 	"\x0elongest_holder\x18\b \x01(\tR\rlongestHolder\x12!\n" +
-	"\fwait_seconds\x18\t \x03(\x02R\vwaitSeconds\"\xcf\x02\n" +
+	"\fwait_seconds\x18\t \x03(\x02R\vwaitSeconds\"\x89\x03\n" +
 	"\x05Event\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.raftlock.Event.KindR\x04kind\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
@@ -826,14 +944,17 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x06holder\x18\x04 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x03R\x05token\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12.\n" +
-	"\bdeadlock\x18\a \x01(\v2\x12.raftlock.DeadlockR\bdeadlock\"]\n" +
+	"\bdeadlock\x18\a \x01(\v2\x12.raftlock.DeadlockR\bdeadlock\"\x96\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
 	"\x06EXPIRY\x10\x01\x12\x12\n" +
 	"\x0eFORCED_RELEASE\x10\x02\x12\x11\n" +
 	"\rLEADER_CHANGE\x10\x03\x12\f\n" +
-	"\bDEADLOCK\x10\x04\"\xbf\x01\n" +
+	"\bDEADLOCK\x10\x04\x12\x11\n" +
+	"\rINSTANCE_LOST\x10\x05\x12\x16\n" +
+	"\x12RELEASE_AT_RESTART\x10\x06\x12\f\n" +
+	"\bTAKEOVER\x10\a\"\xbf\x01\n" +
 	"\bDeadlock\x12-\n" +
 	"\x05links\x18\x01 \x03(\v2\x17.raftlock.Deadlock.LinkR\x05links\x12\x18\n" +
 	"\apartial\x18\x02 \x01(\bR\apartial\x1aj\n" +
@@ -854,14 +975,15 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x16\n" +
 	"\x06holder\x18\x04 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x03R\x05token\x121\n" +
-	"\x06waited\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xce\x01\n" +
+	"\x06waited\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xf8\x01\n" +
 	"\x04Loss\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x121\n" +
 	"\x06paused\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06paused\x12D\n" +
 	"\x10scheduling_delay\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x0fschedulingDelay\x12\x1f\n" +
 	"\vnot_renewed\x18\x05 \x01(\bR\n" +
-	"notRenewed2\x88\x01\n" +
+	"notRenewed\x12(\n" +
+	"\x10released_lock_id\x18\x06 \x01(\tR\x0ereleasedLockId2\x88\x01\n" +
 	"\vDiagnostics\x12<\n" +
 	"\n" +
 	"GetHistory\x12\x1b.raftlock.GetHistoryRequest\x1a\x11.raftlock.History\x12;\n" +
@@ -880,49 +1002,53 @@ func file_pb_diagnostics_proto_rawDescGZIP() []byte {
 }
 
 var file_pb_diagnostics_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pb_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_pb_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_pb_diagnostics_proto_goTypes = []any{
 	(Event_Kind)(0),               // 0: raftlock.Event.Kind
 	(*GetHistoryRequest)(nil),     // 1: raftlock.GetHistoryRequest
 	(*History)(nil),               // 2: raftlock.History
-	(*Contention)(nil),            // 3: raftlock.Contention
-	(*Event)(nil),                 // 4: raftlock.Event
-	(*Deadlock)(nil),              // 5: raftlock.Deadlock
-	(*ReportRequest)(nil),         // 6: raftlock.ReportRequest
-	(*ReportResponse)(nil),        // 7: raftlock.ReportResponse
-	(*NestedWait)(nil),            // 8: raftlock.NestedWait
-	(*Loss)(nil),                  // 9: raftlock.Loss
-	(*Deadlock_Link)(nil),         // 10: raftlock.Deadlock.Link
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
+	(*Blockage)(nil),              // 3: raftlock.Blockage
+	(*Contention)(nil),            // 4: raftlock.Contention
+	(*Event)(nil),                 // 5: raftlock.Event
+	(*Deadlock)(nil),              // 6: raftlock.Deadlock
+	(*ReportRequest)(nil),         // 7: raftlock.ReportRequest
+	(*ReportResponse)(nil),        // 8: raftlock.ReportResponse
+	(*NestedWait)(nil),            // 9: raftlock.NestedWait
+	(*Loss)(nil),                  // 10: raftlock.Loss
+	(*Deadlock_Link)(nil),         // 11: raftlock.Deadlock.Link
+	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
 }
 var file_pb_diagnostics_proto_depIdxs = []int32{
-	11, // 0: raftlock.History.since:type_name -> google.protobuf.Timestamp
-	11, // 1: raftlock.History.until:type_name -> google.protobuf.Timestamp
-	3,  // 2: raftlock.History.contended:type_name -> raftlock.Contention
-	4,  // 3: raftlock.History.events:type_name -> raftlock.Event
-	5,  // 4: raftlock.History.deadlocks:type_name -> raftlock.Deadlock
-	12, // 5: raftlock.Contention.total_wait:type_name -> google.protobuf.Duration
-	12, // 6: raftlock.Contention.longest_wait:type_name -> google.protobuf.Duration
-	12, // 7: raftlock.Contention.longest_hold:type_name -> google.protobuf.Duration
-	0,  // 8: raftlock.Event.kind:type_name -> raftlock.Event.Kind
-	11, // 9: raftlock.Event.time:type_name -> google.protobuf.Timestamp
-	5,  // 10: raftlock.Event.deadlock:type_name -> raftlock.Deadlock
-	10, // 11: raftlock.Deadlock.links:type_name -> raftlock.Deadlock.Link
-	8,  // 12: raftlock.ReportRequest.waits:type_name -> raftlock.NestedWait
-	9,  // 13: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
-	12, // 14: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
-	12, // 15: raftlock.Loss.paused:type_name -> google.protobuf.Duration
-	12, // 16: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
-	1,  // 17: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
-	6,  // 18: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
-	2,  // 19: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
-	7,  // 20: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
-	19, // [19:21] is the sub-list for method output_type
-	17, // [17:19] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	12, // 0: raftlock.History.since:type_name -> google.protobuf.Timestamp
+	12, // 1: raftlock.History.until:type_name -> google.protobuf.Timestamp
+	4,  // 2: raftlock.History.contended:type_name -> raftlock.Contention
+	5,  // 3: raftlock.History.events:type_name -> raftlock.Event
+	6,  // 4: raftlock.History.deadlocks:type_name -> raftlock.Deadlock
+	3,  // 5: raftlock.History.blockages:type_name -> raftlock.Blockage
+	12, // 6: raftlock.Blockage.since:type_name -> google.protobuf.Timestamp
+	12, // 7: raftlock.Blockage.until:type_name -> google.protobuf.Timestamp
+	13, // 8: raftlock.Contention.total_wait:type_name -> google.protobuf.Duration
+	13, // 9: raftlock.Contention.longest_wait:type_name -> google.protobuf.Duration
+	13, // 10: raftlock.Contention.longest_hold:type_name -> google.protobuf.Duration
+	0,  // 11: raftlock.Event.kind:type_name -> raftlock.Event.Kind
+	12, // 12: raftlock.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 13: raftlock.Event.deadlock:type_name -> raftlock.Deadlock
+	11, // 14: raftlock.Deadlock.links:type_name -> raftlock.Deadlock.Link
+	9,  // 15: raftlock.ReportRequest.waits:type_name -> raftlock.NestedWait
+	10, // 16: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
+	13, // 17: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
+	13, // 18: raftlock.Loss.paused:type_name -> google.protobuf.Duration
+	13, // 19: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
+	1,  // 20: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
+	7,  // 21: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
+	2,  // 22: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
+	8,  // 23: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
+	22, // [22:24] is the sub-list for method output_type
+	20, // [20:22] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_pb_diagnostics_proto_init() }
@@ -936,7 +1062,7 @@ func file_pb_diagnostics_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_diagnostics_proto_rawDesc), len(file_pb_diagnostics_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,9 @@ type Requests struct {
 	//              most once for a call. It is like the end of a unary call: it withdraws nothing.
 	//  10 Withdraw span within, text lock_id, text client_id, text request_id, int asker (its 64 bits).
 	//              Version 1. It is CancelWait with a request_id.
+	//  13 EarlyRelease  as Release. Version 3. The member may send Queued before the reply. The leader has then
+	//              ordered the release before all later calls, and it will succeed unless that leader is lost.
+	//              If the reply is a failure, or does not come, repeat the release.
 	//
 	// `within` is the time until the caller's deadline, or 0 if it has none.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
@@ -122,7 +125,7 @@ type Replies struct {
 	//   9 Declined  nothing more. The member did not execute the call. Send it through RaftLock.
 	//  11 Withdrawn nothing more. Version 1.
 	//  12 Queued    nothing more. Version 1. It is not final: the Acquire waits in its lock's queue,
-	//               and its reply follows. A call gets it at most once.
+	//               or the EarlyRelease is ordered. Its reply follows. A call gets it at most once.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// The id of the cluster, as in the header raftlock-cluster.
 	Cluster string `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`

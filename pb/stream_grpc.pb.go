@@ -32,7 +32,7 @@ const (
 //
 // The format of an item never changes. Each side announces its version. A member uses
 // only features that the client supports; one that announces none has version 0. The
-// additions of versions 1 and 2 are marked below.
+// additions of versions 1 to 3 are marked below.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -87,7 +87,7 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 //
 // The format of an item never changes. Each side announces its version. A member uses
 // only features that the client supports; one that announces none has version 0. The
-// additions of versions 1 and 2 are marked below.
+// additions of versions 1 to 3 are marked below.
 //
 // An item is a list of fields without tags or padding:
 //

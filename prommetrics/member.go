@@ -101,7 +101,7 @@ func lockMetrics(t *table) {
 	t.gauge("locks_held", "Locks that are held.", func(s sample) { s.value(float64(s.Locks.Held)) })
 	t.gauge("locks_contested", "Locks that have waiters.", func(s sample) { s.value(float64(s.Locks.Contested)) })
 	t.gauge("waiters", "Waiters in all queues.", func(s sample) { s.value(float64(s.Locks.Waiters)) })
-	t.gauge("oldest_waiter_seconds", "How long the oldest waiter has been waiting.", func(s sample) { s.value(s.Locks.OldestWait.Seconds()) })
+	t.gauge("oldest_waiter_seconds", "How long the oldest waiter has been waiting, or one grant has kept making waiters give up.", func(s sample) { s.value(s.Locks.OldestWait.Seconds()) })
 	t.gauge("deadlocks", "Cycles of holders that wait for each other. Only the leader counts them.", func(s sample) { s.value(float64(s.Locks.Deadlocks)) })
 	t.counter("grants_total", "Locks granted while this member was the leader.", func(s sample) {
 		s.count(s.Locks.GrantedAtOnce, "immediate")

@@ -20,6 +20,9 @@ const (
 	NoReport    = "has not reported: it may run without Join"
 )
 
+// MayStillLead stands between the error of an ArbiterFails warning and the rest of the mandate.
+const MayStillLead = "; this member can lead for another "
+
 // Mandate is the part of a health message that tells of the mandate, or "" without one.
 func Mandate(left time.Duration) string {
 	if left <= 0 {

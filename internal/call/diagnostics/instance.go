@@ -47,6 +47,19 @@ func ShortName(clientID string) string {
 	return instance
 }
 
+var generatedID = regexp.MustCompile(`^(?:.*::)?(?:mutex-keep-|once-)?(.+)-([0-9]+)-[A-Z2-7]{16}`)
+
+// HostAndProcess reads a generated ClientID, and returns "" for any other. The host begins with the
+// prefix that a program has given to NewClientID, because nothing separates the two.
+func HostAndProcess(clientID string) (host, pid string) {
+	found := generatedID.FindStringSubmatch(clientID)
+	isCut := InstanceIn(clientID) != "" && len(clientID) == maxID
+	if found == nil || isCut {
+		return "", ""
+	}
+	return found[1], found[2]
+}
+
 var randomPart = regexp.MustCompile(`-[A-Z2-7]{16}[0-9]*`)
 
 // ProcessOf is the same for the ClientIDs that Hold generates in one process.

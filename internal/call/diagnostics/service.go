@@ -6,6 +6,9 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
+// MaxBlockages is how many a history lists.
+const MaxBlockages = 100
+
 // Service is pb.Diagnostics as the clients of this module offer it. The public interfaces cannot get new methods.
 type Service interface {
 	// GetHistory returns a message that belongs to the caller.

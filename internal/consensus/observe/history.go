@@ -17,7 +17,10 @@ import (
 
 // keptEvents has a limit for each kind, so that a burst of expiries leaves the others alone. With the
 // longest names, a history must fit into a peer's hello.
-var keptEvents = [...]int{pb.Event_EXPIRY: 200, pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10}
+var keptEvents = [...]int{
+	pb.Event_EXPIRY: 200, pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10,
+	pb.Event_INSTANCE_LOST: 50, pb.Event_RELEASE_AT_RESTART: 50, pb.Event_TAKEOVER: 1,
+}
 
 // keptLosses has room for all that one client reports.
 const keptLosses = 500
@@ -35,6 +38,7 @@ type history struct {
 	started    int64 // µs; of the time before, the member knows only what its log has
 	replayed   bool  // the log had calls from that time
 	contention contention
+	blockages  blockages
 	events     [len(keptEvents)][]*pb.Event // by kind, the oldest first
 	ofGroups   []*pb.Event                  // their expiries, with the same limit
 	early      []*pb.Loss                   // reported before their grants have expired
@@ -51,6 +55,7 @@ func (r *Recorder) Applied(e *command.Entry, out *fsm.Outcome) {
 	h.since = min(h.since, e.Wall)
 	h.replayed = h.replayed || e.Wall < h.started && len(e.Commands) > 0
 	h.contention.note(e.Wall, out)
+	h.blockages.note(e.Wall, out)
 	for i := 0; out.Expired > 0 && i < len(out.Ends); i++ {
 		if end := &out.Ends[i]; isLoss(end) {
 			h.addExpiry(e.Wall, end)
@@ -101,10 +106,10 @@ func (r *Recorder) Skipped() {
 	now := r.clock.Now()
 	r.history.Lock()
 	defer r.history.Unlock()
-	r.history.since, r.history.contention = now.UnixMicro(), contention{}
+	r.history.since, r.history.contention, r.history.blockages = now.UnixMicro(), contention{}, blockages{}
 }
 
-// Remember adds an event that the log does not have. It reports false for a deadlock that it knows.
+// Remember adds an event that the log does not have. It reports false for a deadlock or a takeover that it knows.
 func (r *Recorder) Remember(e *pb.Event) (added bool) {
 	if r == nil {
 		return false
@@ -112,7 +117,9 @@ func (r *Recorder) Remember(e *pb.Event) (added bool) {
 	h := &r.history
 	h.Lock()
 	defer h.Unlock()
-	if slices.ContainsFunc(h.events[pb.Event_DEADLOCK], func(known *pb.Event) bool { return proto.Equal(known.Deadlock, e.Deadlock) }) {
+	sameCycle := func(known *pb.Event) bool { return proto.Equal(known.Deadlock, e.Deadlock) }
+	sameEvent := func(known *pb.Event) bool { return proto.Equal(known, e) }
+	if slices.ContainsFunc(h.events[pb.Event_DEADLOCK], sameCycle) || slices.ContainsFunc(h.events[pb.Event_TAKEOVER], sameEvent) {
 		return false
 	}
 	h.add(e)
@@ -146,6 +153,11 @@ func (r *Recorder) History() *pb.History {
 	if started := time.UnixMicro(h.started); h.replayed && answer.Since.AsTime().Before(started) {
 		answer.Notes = []string{"The member that keeps this history started at " + started.UTC().Format("15:04:05 MST") +
 			". Earlier deadlocks, forced releases, leader changes and reasons for expiries are missing."}
+	}
+	for _, takeover := range h.events[pb.Event_TAKEOVER] {
+		if at := takeover.Time.AsTime(); at.After(hourBegins) {
+			answer.Notes = append(answer.Notes, "A takeover at "+at.Format("15:04:05 MST")+" has emptied the history. Earlier contention and events are missing.")
+		}
 	}
 	for _, e := range slices.Backward(slices.Concat(h.ofGroups, slices.Concat(h.events[:]...))) {
 		answer.Events = append(answer.Events, proto.CloneOf(e))

@@ -73,7 +73,7 @@ func (s *State) longLeaseNotes() (notes []string) {
 	}
 	var waiting []string
 	for _, lock := range slices.Sorted(maps.Keys(s.reserved)) {
-		name := strings.ReplaceAll(fmt.Sprintf("%.100q", lock), "; ", `;\x20`) // that separates the notes
+		name := strings.ReplaceAll(fmt.Sprintf(`"%.100s"`, lock), "; ", `;\x20`) // that separates the notes
 		waiting = append(waiting, fmt.Sprintf("%s for %v", name, s.reserved[lock].Round(time.Second)))
 	}
 	if waiting != nil {
@@ -146,7 +146,7 @@ func (a *Keeper) Note(k *Self) string {
 	case err == nil:
 		return ""
 	case k.Seat != nil && a.hasLeader(k):
-		return fmt.Sprintf("%v; this member can lead for another %v", err, a.MandateLeft(k).Round(time.Second))
+		return fmt.Sprintf("%v%s%v", err, statustext.MayStillLead, a.MandateLeft(k).Round(time.Second))
 	}
 	return err.Error()
 }

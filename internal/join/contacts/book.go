@@ -21,6 +21,8 @@ type Contact struct {
 	At     time.Time
 	// Started is when its process began, by this instance's clock.
 	Started time.Time
+	// Process is new at each start. It is 0 if the message does not tell it.
+	Process uint64
 }
 
 // Book has the last message of each instance.

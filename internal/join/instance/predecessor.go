@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // A Life proves the end of one process to the next one in its place, unless it was erased.
@@ -107,6 +108,8 @@ func (s *succession) release(ctx context.Context, name string) (done bool) {
 			return false
 		}
 		s.in.log.Info("released the lock of a leader whose process has ended", "lock", name, "holder", lock.OwnerID, "token", lock.Version)
+		loss := &pb.Loss{ReleasedLockId: name, Holder: lock.OwnerID, Token: lock.Version}
+		_ = s.in.Backend().Report(ctx, &pb.ReportRequest{Losses: []*pb.Loss{loss}}) // the history is best effort
 	}
 	return !s.waitsFor(lock)
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // memoryLife notes what has come first.
@@ -74,6 +76,11 @@ func TestSuccessorReleasesOnlyTheLeadsOfItsPredecessor(t *testing.T) {
 		s.start("d", func(c *Config) { c.Predecessors = []Life{dead} })
 		if got := owners(); got != [...]string{"", "host-LIVING2", "host-DEAD2", "host-LIVING1"} || dead.end.Load() != nil {
 			t.Errorf("while its waiter is queued, the owners are %q, and its life is %v", got, dead.end.Load())
+		}
+		history, err := diagnostics.Of(locks).GetHistory(t.Context())
+		s.check(err)
+		if e := history.Events[0]; e.Kind != pb.Event_RELEASE_AT_RESTART || e.LockId != "led" || e.Holder != "host-DEAD1" {
+			t.Errorf("the events are %v", history.Events)
 		}
 		_, err = locks.Release(t.Context(), &client.ReleaseRequest{LockID: "queued", ClientID: "host-LIVING1", Version: living.Lock.Version})
 		s.check(err)

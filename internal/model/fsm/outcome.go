@@ -47,8 +47,9 @@ type Outcome struct {
 
 // Wait is a wait that has ended.
 type Wait struct {
-	Waited   int64 // µs
-	Metadata command.Metadata
+	Waited    int64 // µs
+	Metadata  command.Metadata
+	Exclusive bool // it was for the whole lock, and not for a share
 }
 
 // End is a grant that has ended.

@@ -24,9 +24,15 @@ func (c *caller) visibleHistory(rights *access.Rights, all *pb.History) *pb.Hist
 			part.Contended = append(part.Contended, lock)
 		}
 	}
+	for _, b := range all.Blockages {
+		if rights.Allow(access.Look, b.LockId) {
+			part.Blockages = append(part.Blockages, b)
+		}
+	}
 	for _, e := range all.Events {
+		isOfCluster := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_INSTANCE_LOST || e.Kind == pb.Event_TAKEOVER
 		e.Holder, e.Deadlock = c.displayOwner(e.Holder), c.visibleDeadlock(rights, e.Deadlock)
-		if e.Kind == pb.Event_LEADER_CHANGE || e.Deadlock != nil || e.LockId != "" && rights.Allow(access.Look, e.LockId) {
+		if isOfCluster || e.Deadlock != nil || e.LockId != "" && rights.Allow(access.Look, e.LockId) {
 			part.Events = append(part.Events, e)
 		}
 	}
@@ -70,7 +76,7 @@ func (g Client) Report(ctx context.Context, req *pb.ReportRequest) error {
 	}
 	for _, loss := range req.Losses {
 		qualified := proto.CloneOf(loss)
-		qualified.Holder = prefix + loss.Holder
+		qualified.Holder, qualified.ReleasedLockId = prefix+loss.Holder, "" // it could name any lock
 		own.Losses = append(own.Losses, qualified)
 	}
 	return g.locks.Report(ctx, own)

@@ -28,9 +28,11 @@ func (*historian) GetHistory(context.Context) (*pb.History, error) {
 	return &pb.History{
 		Contended: []*pb.Contention{{LockId: "secret"}, {LockId: "bills/1", LongestHolder: "billing::web"}},
 		Deadlocks: []*pb.Deadlock{foreign, mixed()},
+		Blockages: []*pb.Blockage{{LockId: "secret"}, {LockId: "bills/1"}},
 		Events: []*pb.Event{
 			{Kind: pb.Event_EXPIRY, LockId: "secret"}, {Kind: pb.Event_FORCED_RELEASE, LockId: "secret"}, {Kind: pb.Event_DEADLOCK, Deadlock: foreign}, {Kind: 99, Reason: "secret"},
 			{Kind: pb.Event_EXPIRY, LockId: "bills/1", Holder: "billing::web"}, {Kind: pb.Event_DEADLOCK, Deadlock: mixed()}, {Kind: pb.Event_LEADER_CHANGE},
+			{Kind: pb.Event_RELEASE_AT_RESTART, LockId: "secret"}, {Kind: pb.Event_INSTANCE_LOST}, {Kind: pb.Event_TAKEOVER},
 		},
 	}, nil
 }
@@ -53,7 +55,7 @@ func asBilling(t *testing.T, method string) context.Context {
 func TestHistoryHasOnlyLocksThatTheCallerMayLookAt(t *testing.T) {
 	h, err := NewClient(new(historian)).GetHistory(asBilling(t, pb.Diagnostics_GetHistory_FullMethodName))
 	if err != nil || strings.Contains(h.String(), "secret") || strings.Contains(h.String(), "billing::") ||
-		len(h.Contended) != 1 || len(h.Events) != 3 || len(h.Deadlocks) != 1 || !h.Deadlocks[0].Partial {
+		len(h.Contended) != 1 || len(h.Blockages) != 1 || len(h.Events) != 5 || len(h.Deadlocks) != 1 || !h.Deadlocks[0].Partial {
 		t.Errorf("the history is %v, and the error %v", h, err)
 	}
 }
@@ -61,9 +63,9 @@ func TestHistoryHasOnlyLocksThatTheCallerMayLookAt(t *testing.T) {
 func TestReportSpeaksOnlyForItsIdentity(t *testing.T) {
 	member := new(historian)
 	err := NewClient(member).Report(asBilling(t, pb.Diagnostics_Report_FullMethodName), &pb.ReportRequest{
-		Waits: []*pb.NestedWait{{ClientId: "shop::web", Holder: "shop::web"}}, Losses: []*pb.Loss{{Holder: "shop::web"}},
+		Waits: []*pb.NestedWait{{ClientId: "shop::web", Holder: "shop::web"}}, Losses: []*pb.Loss{{Holder: "shop::web", ReleasedLockId: "secret"}},
 	})
-	if err != nil || strings.Count(member.report.String(), `"billing::shop::web"`) != 3 {
+	if err != nil || strings.Count(member.report.String(), `"billing::shop::web"`) != 3 || member.report.Losses[0].ReleasedLockId != "" {
 		t.Errorf("the member gets %v, and the error is %v", member.report, err)
 	}
 }

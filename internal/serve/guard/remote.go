@@ -11,9 +11,10 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// readsOfAView are the status, the history, two listings of locks, and two listings and two counts each of jobs and of groups.
+// readsOfAView are the status, the history, two listings of locks, two listings and two counts each of jobs and of groups,
+// and up to ten stuck locks.
 // NewRemote counts as one call for all of them.
-const readsOfAView = 12
+const readsOfAView = 22
 
 // Remote is an ordinary client for a caller that does not use gRPC, such as a browser. The
 // gate decides about each of its calls as about the gRPC call of the same name.

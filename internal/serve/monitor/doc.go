@@ -4,6 +4,6 @@
 //	history := m.GetHistory(ctx)  // the page asks
 //
 // Reports of waits go to the leader, which looks for deadlocks. What the log does not have goes to
-// all members, so that the next leader knows it: forced releases, deadlocks and the reasons of
-// losses. That is best effort, and nothing is repeated. Every member answers with the leader's history.
+// all members, so that the next leader knows it: forced releases, deadlocks, lost instances and the
+// reasons of losses. That is best effort, and nothing is repeated. Every member answers with the leader's history.
 package monitor

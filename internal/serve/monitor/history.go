@@ -45,6 +45,7 @@ func (m *Monitor) currentReading() *reading {
 	m.reading = r
 	m.cfg.Life.Go("read the history", func() {
 		r.history = m.read()
+		r.history.Blockages = m.cfg.Recorder.Blockages() // every member derives them from the log
 		close(r.done)
 	})
 	return r

@@ -80,7 +80,10 @@ func TestLargestHistoryFitsIntoAHello(t *testing.T) {
 		m.deadlocks = append(m.deadlocks, cycle)
 		m.cfg.Recorder.Remember(&pb.Event{Kind: pb.Event_DEADLOCK, Time: now, Deadlock: abridged(cycle)})
 		m.cfg.Recorder.Remember(&pb.Event{Kind: pb.Event_FORCED_RELEASE, Time: now, LockId: name, Holder: name, Token: token, Reason: name + name})
-		m.cfg.Recorder.Remember(&pb.Event{Kind: pb.Event_LEADER_CHANGE, Time: now, Reason: name})
+		m.cfg.Recorder.Remember(&pb.Event{Kind: pb.Event_RELEASE_AT_RESTART, Time: now, LockId: name, Holder: name, Token: token, Reason: name[:100]})
+		for _, kind := range []pb.Event_Kind{pb.Event_LEADER_CHANGE, pb.Event_INSTANCE_LOST, pb.Event_TAKEOVER} {
+			m.cfg.Recorder.Remember(&pb.Event{Kind: kind, Time: now, Reason: name})
+		}
 	}
 	const room = 1<<20 - 64<<10 // the hello has other fields
 	if answer, err := m.Receive([]byte(`{"version":1,"asks":true}`)); err != nil || len(answer) > room || len(answer) < room/2 {

@@ -65,6 +65,13 @@ func New(cfg Config) *Monitor { return &Monitor{cfg: cfg} }
 func (m *Monitor) Report(req *pb.ReportRequest) {
 	var losses []*pb.Loss
 	for _, loss := range req.GetLosses() {
+		if lock := loss.GetReleasedLockId(); lock != "" {
+			m.Publish(&pb.Event{
+				Kind: pb.Event_RELEASE_AT_RESTART, LockId: lock, Holder: loss.GetHolder(), Token: loss.GetToken(),
+				Reason: "the leader's process had died, and the instance that started in its place released the lock",
+			})
+			continue
+		}
 		losses = append(losses, withoutUnknownFields(loss))
 	}
 	m.take(&pb.ReportRequest{Waits: req.GetWaits(), Losses: losses})
@@ -93,9 +100,11 @@ func (m *Monitor) take(req *pb.ReportRequest) {
 	}
 }
 
-// Publish has all members remember an event of this moment. It reports false if the event is known.
+// Publish has all members remember an event, which is of this moment unless it has a time. It reports false if the event is known.
 func (m *Monitor) Publish(e *pb.Event) bool {
-	e.Time = timestamppb.New(m.cfg.Life.Clock.Now())
+	if e.Time == nil {
+		e.Time = timestamppb.New(m.cfg.Life.Clock.Now())
+	}
 	if !m.cfg.Recorder.Remember(e) {
 		return false
 	}

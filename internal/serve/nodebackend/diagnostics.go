@@ -44,12 +44,18 @@ func (c *Backend) Report(_ context.Context, req *pb.ReportRequest) error {
 	return nil
 }
 
+// Publish adds an event to the history of all members.
+func (c *Backend) Publish(e *pb.Event) { c.member.cfg.Monitor.Publish(e) }
+
 func checkReport(req *pb.ReportRequest) (fault *input.Fault) {
 	for _, w := range req.GetWaits() {
 		fault = cmp.Or(fault, input.ID("lock_id", w.GetLockId()), input.ID("client_id", w.GetClientId()), input.ID("holder", w.GetHolder()), input.Request(w.GetRequestId()))
 	}
 	for _, loss := range req.GetLosses() {
 		fault = cmp.Or(fault, input.ID("holder", loss.GetHolder()))
+		if lock := loss.GetReleasedLockId(); lock != "" {
+			fault = cmp.Or(fault, input.ID("released_lock_id", lock))
+		}
 	}
 	return fault
 }

@@ -44,6 +44,7 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 			seen.Locks.OldestWait = max(0, m.life.Clock.Now().Sub(time.UnixMicro(joined)))
 		}
 	}
+	seen.Locks.OldestWait = max(seen.Locks.OldestWait, m.cfg.Recorder.LongestBlockage())
 	seen.Locks.Deadlocks = m.cfg.Monitor.Deadlocks()
 	return seen.Member
 }

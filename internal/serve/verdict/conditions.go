@@ -19,7 +19,7 @@ func HealthConditions(h *client.HealthStatus) client.Conditions {
 
 func (v *Verdict) judgeArbiter(a *account) {
 	v.MandateLeft = HealthConditions(a.health).MandateLeft
-	deniesPair := func(m *client.MemberStatus) bool { return votes(m) && !memberConditions(m).Paired }
+	deniesPair := func(m *client.MemberStatus) bool { return Votes(m) && !memberConditions(m).Paired }
 	isHealthyPair := v.Voters == 2 && v.IsWell() && !slices.ContainsFunc(a.members, deniesPair)
 	if isHealthyPair && v.MandateLeft > 0 {
 		v.Paired, v.FailureTolerance = true, 1

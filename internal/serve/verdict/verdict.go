@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 // The roles of client.MemberStatus that matter here.
@@ -66,10 +68,10 @@ func Judge(witnesses ...Witness) Verdict {
 	serving := 0
 	for _, m := range best.members {
 		v.judgeMember(m, m.Name == best.self)
-		if votes(m) {
+		if Votes(m) {
 			v.Voters++
 		}
-		if votes(m) && m.Answers && m.Problem == "" {
+		if Votes(m) && m.Answers && m.Problem == "" {
 			serving++
 		}
 	}
@@ -90,7 +92,7 @@ func (v *Verdict) judgeLeader(a *account) {
 		if a.health.Status == client.HealthStatusNotServing {
 			v.add(true, a.health.Message, "%s cannot serve", cmp.Or(a.self, a.label))
 		}
-	case a.named != "" && !slices.ContainsFunc(a.members, votes): // a non-member that no voter has answered
+	case a.named != "" && !slices.ContainsFunc(a.members, Votes): // a non-member that no voter has answered
 		v.Leader = a.named
 		v.Unknown = fmt.Sprintf("%s hears the leader %s, but lists no voters: give a voter's address", a.label, a.named)
 	case a.leader != "":
@@ -114,7 +116,7 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 	v.ArbiterFails = v.ArbiterFails || c.ArbiterFailure != ""
 	told := []string{c.TwoClusters, c.PendingChange} // secondCluster tells the first
 	if c.ArbiterFailure != "" && m.Problem == "" {
-		v.add(false, c.ArbiterFailure, "%s cannot use the arbiter", m.Name)
+		v.add(false, strings.TrimPrefix(c.ArbiterFailure, statustext.ArbiterFails), "%s cannot use the arbiter", m.Name)
 		told = append(told, c.ArbiterFailure)
 	}
 	if c.PendingChange != "" {
@@ -127,4 +129,5 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 	}
 }
 
-func votes(m *client.MemberStatus) bool { return m.Role != roleClient && m.Role != roleLearner }
+// Votes counts a member that does not answer as a voter.
+func Votes(m *client.MemberStatus) bool { return m.Role != roleClient && m.Role != roleLearner }

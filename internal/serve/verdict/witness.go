@@ -60,9 +60,9 @@ func compareAccounts(a, b account) int {
 func (a *account) hasMajority() bool {
 	balance := 0
 	for _, m := range a.members {
-		if votes(m) && m.Answers {
+		if Votes(m) && m.Answers {
 			balance++
-		} else if votes(m) {
+		} else if Votes(m) {
 			balance--
 		}
 	}

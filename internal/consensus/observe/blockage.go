@@ -1,0 +1,113 @@
+package observe
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/model/command"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/pb"
+)
+
+const (
+	// blockageGap is how long a blockage lasts after a waiter has given up.
+	blockageGap      = minuteLong
+	trackedBlockages = 2048
+)
+
+// blockages has the grants behind which waiters keep giving up. The table forgets such waiters, so a
+// queue alone cannot show that a lock is stuck. Times are the leaders' wall clocks in µs.
+type blockages struct {
+	byLock  map[string]*blockage
+	sweptAt int64
+}
+
+type blockage struct {
+	token        int64 // of the lock's oldest grant
+	since, until int64
+	gaveUp       int64
+	exclusive    bool // a waiter has needed the whole lock
+}
+
+func (b *blockage) length() int64         { return b.until - b.since }
+func (b *blockage) isOver(now int64) bool { return now-b.until > blockageGap }
+
+// note does nothing for a grant or a release while no waiter has given up.
+func (all *blockages) note(now int64, out *fsm.Outcome) {
+	for i := range out.Waits {
+		switch w, event := &out.Waits[i], &out.Events[i]; {
+		case event.Kind == fsm.Granted:
+			all.noteGrant(event.Lock.ID)
+		case event.Lock.Held() && !isStandby(w.Metadata):
+			all.noteGivenUp(now, w, &event.Lock)
+		}
+	}
+	for i := 0; len(all.byLock) > 0 && i < len(out.Ends); i++ {
+		if b := all.byLock[out.Ends[i].Lock]; b != nil && b.token == out.Ends[i].Token {
+			delete(all.byLock, out.Ends[i].Lock)
+		}
+	}
+}
+
+// noteGrant ends the blockage of a semaphore whose other permits move. Readers that pass do not help a writer.
+func (all *blockages) noteGrant(lock string) {
+	if b := all.byLock[lock]; b != nil && !b.exclusive {
+		delete(all.byLock, lock)
+	}
+}
+
+func (all *blockages) noteGivenUp(now int64, w *fsm.Wait, lock *command.Lock) {
+	began := max(now-w.Waited, lock.Acquired)
+	b := all.byLock[lock.ID]
+	if b == nil && !all.makeRoom(now) {
+		return
+	}
+	if b == nil || b.token != lock.Version || b.isOver(began) {
+		b = &blockage{token: lock.Version, since: began}
+		all.byLock[lock.ID] = b
+	}
+	b.since, b.until, b.gaveUp, b.exclusive = min(b.since, began), now, b.gaveUp+1, b.exclusive || w.Exclusive
+}
+
+// makeRoom drops only blockages that are over: a flood of new ones must not push out the longest.
+func (all *blockages) makeRoom(now int64) bool {
+	if all.byLock == nil {
+		all.byLock = map[string]*blockage{}
+	}
+	if len(all.byLock) == trackedBlockages && micros(now-all.sweptAt).Abs() >= time.Second {
+		all.sweptAt = now
+		maps.DeleteFunc(all.byLock, func(_ string, b *blockage) bool { return b.isOver(now) })
+	}
+	return len(all.byLock) < trackedBlockages
+}
+
+// Blockages returns the longest of those that last, in descending order.
+func (r *Recorder) Blockages() (list []*pb.Blockage) {
+	now, h := r.clock.Now().UnixMicro(), &r.history
+	h.Lock()
+	defer h.Unlock()
+	all := h.blockages.byLock
+	locks := slices.DeleteFunc(slices.Collect(maps.Keys(all)), func(lock string) bool { return all[lock].isOver(now) })
+	slices.SortFunc(locks, func(a, b string) int { return cmp.Or(cmp.Compare(all[b].length(), all[a].length()), cmp.Compare(a, b)) })
+	for _, lock := range locks[:min(len(locks), diagnostics.MaxBlockages)] {
+		b := all[lock]
+		list = append(list, &pb.Blockage{
+			LockId: lock, Token: b.token, GaveUp: b.gaveUp, Since: timestamppb.New(time.UnixMicro(b.since)), Until: timestamppb.New(time.UnixMicro(b.until)),
+		})
+	}
+	return list
+}
+
+// LongestBlockage is for how long one grant has made waiters give up, or 0.
+func (r *Recorder) LongestBlockage() time.Duration {
+	list := r.Blockages()
+	if len(list) == 0 {
+		return 0
+	}
+	return list[0].Until.AsTime().Sub(list[0].Since.AsTime())
+}

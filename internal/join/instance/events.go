@@ -1,0 +1,58 @@
+package instance
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/model/fsm"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// publishEvents adds to the history what only a leading instance knows.
+func (in *Instance) publishEvents(k *knowledge) {
+	p := in.pilot
+	for _, lost := range p.attendance.Update(time.Now(), in.contacts(), in.reportTimeout()) {
+		what := " has gone silent without a shutdown: it has died, or is frozen or cut off"
+		if lost.Restarted {
+			what = " has died, and was started again"
+		}
+		k.seat.locks.Publish(&pb.Event{Kind: pb.Event_INSTANCE_LOST, Reason: input.Printable(lost.Name, input.MaxID) + what})
+	}
+	// Each leader publishes the last takeover, because it may have joined after it.
+	if r := k.arbiter.Known(); r != nil && r.Generation == k.Generation && r.Generation != p.toldGeneration {
+		p.toldGeneration = r.Generation
+		if t := r.Began; t.Reason != mandate.Bootstrap && !t.At.IsZero() {
+			k.seat.locks.Publish(&pb.Event{Kind: pb.Event_TAKEOVER, Time: timestamppb.New(t.At), Reason: describeTakeover(t)})
+		}
+	}
+}
+
+func describeTakeover(t mandate.Takeover) string {
+	why := map[mandate.TakeoverReason]string{
+		mandate.WasClosed: "all voters had shut down", mandate.LastOfTwo: "the other of two voters had failed",
+		mandate.Abandoned: "the quorum was lost", mandate.Manual: "an operator has recovered it",
+	}[t.Reason]
+	text := fmt.Sprintf("%s took the cluster over (%s), because %s", input.Printable(t.Instance, 100), input.Printable(string(t.Reason), 20), why)
+	if t.Lost() != "" {
+		text += "; it may have lost " + t.Lost()
+	}
+	return text
+}
+
+// expiriesIn returns events for the first grants of a table. A takeover that drops them writes no entry about that.
+func expiriesIn(table fsm.View) (events []*pb.Event) {
+	const limit = 100 // half of the expiries that a history keeps
+	isLease := func(id string) bool { return id != fsm.PauseLock && !strings.HasSuffix(id, input.DoneSuffix) }
+	for _, l := range table.List(&fsm.Query{Filter: fsm.Filter{OnlyHeld: true, Visible: isLease}, Limit: limit, Uncounted: true}).Locks {
+		events = append(events, &pb.Event{
+			Kind: pb.Event_EXPIRY, LockId: l.ID, Holder: l.Owner, Token: l.Version,
+			Reason: "the cluster had lost its quorum, and the lock expired before the takeover",
+		})
+	}
+	return events
+}

@@ -87,7 +87,7 @@ func (g *getting) printForgotten(out io.Writer, name string, history overview.Hi
 	case g.json:
 		return view.PrintJSON(out, view.Lock{Lock: name, History: history})
 	}
-	return errors.Join(view.Table(out, [][]string{{"lock", name}, {"holder", "nobody"}}), view.PrintHistory(out, history))
+	return errors.Join(view.Table(out, [][]string{{"lock", name}, {"holder", "nobody"}}), view.PrintHistory(out, history, view.ClockTime))
 }
 
 // lookUp asks for a listing, which has the holders. Any holder can block listings. Then it
@@ -163,7 +163,7 @@ func (g *getting) print(out io.Writer, v view.Lock) error {
 	if err != nil {
 		return err
 	}
-	return view.PrintHistory(out, v.History)
+	return view.PrintHistory(out, v.History, view.ClockTime)
 }
 
 func shareRows(shares []view.Share) [][]string {

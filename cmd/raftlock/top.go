@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -29,7 +30,8 @@ func topCommand() *cobra.Command {
 their holders and queues, the most contended locks of the last hour, and recent events.
 The live view is cut to the terminal's height; --once shows all of it. Press Ctrl-C to quit.
 
-SEARCH matches any part of a lock's name. If it contains * or ?, it must match the whole name.
+SEARCH matches any part of a name or a holder, in any case. If it contains * or ?, it must match
+the whole name. It does not hide problems, or the locks that they name.
 
 With --once or --json, or if the output is not a terminal, top prints one view and exits.
 The exit code is then 69 if no member answers.`,
@@ -87,17 +89,24 @@ func (t *top) print(out io.Writer, state overview.View) error {
 	return printView(out, state)
 }
 
-// redraw paints text over the screen without flicker, and cuts what does not fit.
+// redraw paints text over the screen without flicker, and cuts what does not fit. It wraps
+// findings, because a part of a command could release another grant.
 func redraw(text string, width, height int) string {
 	const home, clearLine, clearBelow = "\x1b[H", "\x1b[K", "\x1b[J"
 	var screen strings.Builder
 	screen.WriteString(home)
 	for line := range strings.Lines(text) {
-		if height--; height <= 0 {
+		runes := []rune(strings.TrimSuffix(line, "\n"))
+		rows := [][]rune{runes[:min(len(runes), width-1)]}
+		if strings.HasPrefix(line, findingIndent) {
+			rows = slices.Collect(slices.Chunk(runes, max(1, width-1)))
+		}
+		if height -= len(rows); height <= 0 {
 			break
 		}
-		runes := []rune(strings.TrimSuffix(line, "\n"))
-		screen.WriteString(string(runes[:min(len(runes), width-1)]) + clearLine + "\n")
+		for _, row := range rows {
+			screen.WriteString(string(row) + clearLine + "\n")
+		}
 	}
 	return screen.String() + clearBelow
 }
@@ -105,7 +114,7 @@ func redraw(text string, width, height int) string {
 func printView(out io.Writer, v overview.View) error {
 	text := []string{v.Summary}
 	for _, f := range v.Findings {
-		text = append(text, "  ! "+printable(autopilot.Reword(f.Text)))
+		text = append(text, findingLines(f)...)
 	}
 	source := "As seen by " + view.OrDash(printable(v.Member))
 	if !v.CountsHidden {
@@ -124,13 +133,36 @@ func printView(out io.Writer, v overview.View) error {
 	if err := printLocks(out, v.Table); err != nil {
 		return err
 	}
-	return view.PrintHistory(out, v.History)
+	return view.PrintHistory(out, v.History, view.UTCTime) // as in the findings
+}
+
+// findingIndent begins each line of a finding.
+const findingIndent = "  "
+
+func findingLines(f overview.Finding) []string {
+	lines := append([]string{"! " + autopilot.Reword(f.Text)}, f.Advice...)
+	if f.Command != "" {
+		lines = append(lines, "To free the lock at once: "+f.Command, f.Risk)
+	}
+	for i, line := range lines {
+		if i > 0 {
+			line = "  " + line
+		}
+		lines[i] = findingIndent + printable(line)
+	}
+	return lines
 }
 
 func printLocks(out io.Writer, v overview.Table) error {
 	heading := fmt.Sprintf("%d of %d locks", len(v.Locks), v.Matching)
 	if v.LocksError != "" {
 		heading = "The locks cannot be listed now."
+	}
+	if v.LocksError != "" && !v.ReadAt.IsZero() {
+		heading += " This list is from " + view.UTCTime(&v.ReadAt) + "."
+	}
+	if v.SearchNote != "" {
+		heading += ". " + printable(v.SearchNote)
 	}
 	if _, err := fmt.Fprintf(out, "\n%s\n", heading); err != nil || len(v.Locks) == 0 {
 		return err

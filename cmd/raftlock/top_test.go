@@ -34,6 +34,18 @@ func TestTopShowsMembersLocksAndQueues(t *testing.T) {
 	})
 }
 
+func TestTopShowsAdviceAndNeverAPartOfACommand(t *testing.T) {
+	f := overview.Finding{Text: "stuck", Advice: []string{"stop\x1b it"}, Command: "raftlock release a --force --token 12345", Risk: "It may go on."}
+	text := strings.Join(findingLines(f), "\n") + "\n"
+	joined := func(height int) string { return strings.ReplaceAll(redraw(text, 41, height), "\x1b[K\n", "") }
+	if got := joined(20); !strings.Contains(got, f.Command) || !strings.Contains(got, f.Risk) || !strings.Contains(got, "stop\uFFFD it") {
+		t.Errorf("the screen is %q", got)
+	}
+	if got := joined(4); strings.Contains(got, "raftlock") {
+		t.Errorf("a short screen is %q", got)
+	}
+}
+
 func TestTopFitsTheScreenAndSendsNoForeignCommands(t *testing.T) {
 	text := printable("a\x1b[2Jb") + "\n" + strings.Repeat("é", 20) + "\nbelow the screen\n"
 	const want = "\x1b[Ha\uFFFD[2Jb\x1b[K\néééééééé\x1b[K\n\x1b[J"

@@ -2,7 +2,6 @@ package deadlock
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
@@ -41,9 +40,9 @@ func Describe(d *pb.Deadlock) string {
 	for _, link := range d.GetLinks() {
 		wanted := "a lock that you may not see"
 		if link.GetWaitsFor() != "" {
-			wanted = strconv.Quote(link.GetWaitsFor())
+			wanted = `"` + link.GetWaitsFor() + `"`
 		}
-		parts = append(parts, fmt.Sprintf("%s holds %q and waits for %s", diagnostics.ShortName(link.GetHolder()), link.GetLockId(), wanted))
+		parts = append(parts, fmt.Sprintf(`%s holds "%s" and waits for %s`, diagnostics.ShortName(link.GetHolder()), link.GetLockId(), wanted))
 	}
 	if d.GetPartial() {
 		parts = append(parts, "other holders are not shown")

@@ -7,5 +7,6 @@
 //	}
 //
 // It reads through an ordinary client, so it shows only what that client may see.
-// A view has a bounded size, however many locks there are.
+// A view has a bounded size, however many locks there are. Its findings are about all queues and
+// jobs: a search and the limits on rows only choose what is listed.
 package overview

@@ -2,9 +2,11 @@ package overview
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 // Level says how bad a finding is.
@@ -21,120 +23,130 @@ const (
 type Finding struct {
 	Level Level  `json:"level"`
 	Text  string `json:"text"`
+	// Lock or Job names the row that it is about. The view always has that row.
+	Lock string `json:"lock,omitempty"`
+	Job  string `json:"job,omitempty"`
+	// Advice says what else is known, and what to do next.
+	Advice []string `json:"advice,omitempty"`
+	// Command is a line for a shell that frees the lock. Risk must be shown with it.
+	Command string `json:"command,omitempty"`
+	Risk    string `json:"risk,omitempty"`
 }
 
 const (
 	farBehind = 1000 // log entries
-	longWait  = 30   // seconds
-	longQueue = 20   // waiters
-	lateJob   = 300  // seconds
-	// maxLockFindings keeps the findings about members in sight.
-	maxLockFindings = 3
+	// maxNamed is how many locks get a finding, and how many jobs. That keeps the others in sight.
+	maxNamed = 3
 )
 
 // judge makes a view, and says what is wrong in it.
 func judge(c Cluster, t Table, h History) View {
 	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t, History: h}
 	v.nameClients()
-	v.Held = max(0, c.Held-t.records)
+	v.Held = max(t.listed, c.Held-t.records) // the two are of different moments, and records come and go
+	if c.CountsHidden {
+		v.Held = 0
+	}
+	if t.LocksError != "" { // the member's own counts are as old as its table, and include the records
+		v.Held, v.Contested, v.Waiters, v.GrantsPerSecond, v.Expired, v.CountsHidden = 0, 0, 0, 0, 0, true
+	}
 	if c.StatusError != "" {
 		level := Down
 		if c.RateLimited() {
 			level = Warning
 		}
-		v.find(level, "The status cannot be read: %s", c.StatusError)
+		v.add(Finding{Level: level, Text: "The status cannot be read: " + c.StatusError})
 		v.Summary = "The state of the cluster is unknown"
 		return v
 	}
-	v.judgeMembers()
-	for _, d := range h.Deadlocks {
-		v.find(Warning, "%s", d.Text)
-	}
-	v.judgeLocks()
-	v.judgeJobs()
+	outage := outageOf(&c.verdict)
+	v.judgeMembers(outage)
+	v.judgeLocks(outage)
 	switch {
 	case c.verdict.TwoClusters:
 		v.Summary = "Two clusters may grant the same locks"
-	case v.State == Warning:
-		v.Summary = "Locks work, but something needs attention"
+	case outage.isTotal() && outage.mandateLeft == 0:
+		v.State, v.Summary = Down, "Locks do not work anywhere: no voter can use the arbiter"
 	case v.State == Down:
 		v.Summary = fmt.Sprintf("Locks do not work at %s", c.Member)
+	case outage.isTotal():
+		v.Summary = "Locks work, but will stop: no voter can use the arbiter"
+	case v.State == Warning:
+		v.Summary = "Locks work, but something needs attention"
 	}
 	return v
 }
 
-func (v *View) find(level Level, format string, args ...any) {
-	v.Findings = append(v.Findings, Finding{level, fmt.Sprintf(format, args...)})
-	if v.State != Down {
-		v.State = level
+func warning(format string, args ...any) Finding {
+	return Finding{Level: Warning, Text: fmt.Sprintf(format, args...)}
+}
+
+func (v *View) add(findings ...Finding) {
+	for _, f := range findings {
+		v.Findings = append(v.Findings, f)
+		if v.State != Down {
+			v.State = f.Level
+		}
 	}
 }
 
 // judgeMembers shows the verdict. What the viewer may not see is no finding.
-func (v *View) judgeMembers() {
+func (v *View) judgeMembers(outage *arbiterOutage) {
+	outageLevel := Warning
 	for _, p := range v.verdict.Problems {
-		level, text := Warning, p.Text
+		f := Finding{Level: Warning, Text: p.Text}
 		if p.Grave {
-			level = Down
+			f.Level = Down
 		}
 		if p.Detail != "" {
-			text += ": " + p.Detail
+			f.Text += ": " + p.Detail
 		}
-		v.find(level, "%s", text)
+		if !outage.tells(f.Text) {
+			v.add(f)
+		} else if p.Grave {
+			outageLevel = Down
+		}
+	}
+	if outage != nil {
+		v.add(outage.finding(outageLevel))
+		v.History.Notes = slices.Clone(v.History.Notes)
+		for i, note := range v.History.Notes {
+			if before, _, found := strings.Cut(note, statustext.ArbiterFails); found {
+				v.History.Notes[i] = before + "the arbiter is unavailable."
+			}
+		}
 	}
 	for _, m := range v.Members {
 		if m.Answers && m.Problem == "" && m.Lag != nil && *m.Lag >= farBehind {
-			v.find(Warning, "%s is %d log entries behind the leader.", m.Name, *m.Lag)
+			v.add(warning("%s is %d log entries behind the leader.", m.Name, *m.Lag))
 		}
 	}
-	for _, warning := range v.verdict.Warnings {
-		v.find(Warning, "%s", warning)
+	for _, note := range v.verdict.Warnings {
+		if !outage.tells(note) {
+			v.add(warning("%s", note))
+		}
 	}
 }
 
-func (v *View) judgeLocks() {
-	if v.LocksError != "" && v.State != Down {
-		v.find(Warning, "The locks cannot be listed: %s", v.LocksError)
+// judgeLocks says nothing about the rows of a table that is out of date.
+func (v *View) judgeLocks(outage *arbiterOutage) {
+	if v.LocksError != "" {
+		if v.State != Down && !outage.tells(v.LocksError) {
+			v.add(warning("The locks cannot be listed: %s", v.LocksError))
+		}
+		return
 	}
-	if v.Unread > 0 {
-		v.find(Warning, "The listing is full and leaves out %s, perhaps the longest. Search for a part of the names.", count(v.Unread, "queue"))
+	for _, d := range v.History.Deadlocks {
+		f := warning("%s", d.Text)
+		if i := slices.IndexFunc(v.Locks, func(l Lock) bool { return d.holds(l.Name) }); i >= 0 {
+			f.Lock = v.Locks[i].Name
+		}
+		v.add(f)
 	}
 	if v.Expired > 0 {
-		v.find(Warning, "%s expired in the last minute without a release. The recent events name the holders.", count(v.Expired, "lock"))
+		v.add(warning("%s expired in the last minute without a release. The recent events name the holders.", count(v.Expired, "lock")))
 	}
-	room := maxLockFindings
-	for _, l := range v.Locks {
-		switch {
-		case room == 0:
-			return
-		case l.Lead, len(v.History.DeadlocksOf(l.Name)) > 0:
-			continue
-		case l.LongestWait >= longWait && l.HeldFor >= longWait:
-			v.find(Warning, "%s has held %q for %s, and blocks %s. Does it hang?", diagnostics.ShortName(l.Holder), l.Name, Span(l.HeldFor), count(l.Waiters, "waiter"))
-		case l.LongestWait >= longWait || l.Waiters >= longQueue:
-			v.find(Warning, "The queue of %q has %s. The oldest has waited for %s.", l.Name, count(l.Waiters, "waiter"), Span(l.LongestWait))
-		default:
-			continue
-		}
-		room--
-	}
-}
-
-func (v *View) judgeJobs() {
-	for _, job := range v.Jobs[:min(len(v.Jobs), maxLockFindings)] {
-		switch {
-		case job.Ahead > 0:
-			v.find(Warning, "The record of the job %q is %s in the future, so the job does not run. Correct the clocks, and run raftlock job delete.", job.Name, Span(job.Ahead))
-		case !job.GaveUp.IsZero():
-			v.find(Warning, "The job %q has given up its run of %s.", job.Name, job.GaveUp.Format(time.RFC3339))
-		case job.Overdue > lateJob:
-			v.find(Warning, "The job %q is overdue by %s.", job.Name, Span(job.Overdue))
-		case job.OtherSchedule != "":
-			v.find(Warning, "Two jobs seem to share the name %q: its expressions %q and %q keep alternating.", job.Name, job.Schedule, job.OtherSchedule)
-		case job.Doubled:
-			v.find(Warning, "Two jobs seem to share the name %q: one client runs it twice.", job.Name)
-		}
-	}
+	v.add(v.findings...)
 }
 
 func count(n int32, noun string) string {

@@ -93,7 +93,7 @@ func TestOverdueJobComesFirstAndIsAFinding(t *testing.T) {
 			s.Errorf("%+v", v)
 		}
 		for search, want := range map[string]int{"back": 1, strings.Repeat("a", 250): 0} {
-			if v := s.read(search); len(v.Jobs) != want || v.State != overview.OK {
+			if v := s.read(search); v.MatchingJobs != want || len(v.Jobs) != want+1 || !finds(v, `"report" is overdue`) {
 				s.Errorf("search %q: %+v", search, v)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -31,25 +32,23 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 		defer readers.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		clusters, tables, histories := make(chan Cluster), make(chan Table), make(chan History)
-		readers.Go(func() { followHistory(ctx, from, matcher(patternOf(search)), histories) })
+		s, clusters, tables := newSearch(search), make(chan Cluster), make(chan Table)
+		history := &latestHistory{known: make(chan struct{})}
+		readers.Go(func() { history.follow(ctx, from, s) })
 		readers.Go(func() { followCluster(ctx, from, clusters) })
-		readers.Go(func() { followTable(ctx, from, patternOf(search), tables) })
+		readers.Go(func() { followTable(ctx, from, s, history.get, tables) })
 
 		var cluster Cluster
 		var table Table
-		var history History
 		for {
 			select {
 			case cluster = <-clusters:
-			case history = <-histories:
-				continue // the next view shows it
 			case next := <-tables:
 				table = next.orElse(table)
 			case <-ctx.Done():
 			}
 			complete := cluster.Members != nil && table.Locks != nil
-			if ctx.Err() != nil || complete && !yield(judge(cluster, table, history)) {
+			if ctx.Err() != nil || complete && !yield(judge(cluster, table, history.get())) {
 				return
 			}
 		}
@@ -60,9 +59,8 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 // operator still wants to see who held what.
 func (t Table) orElse(last Table) Table {
 	if t.LocksError != "" && last.Locks != nil {
-		t.Locks, t.Matching, t.records = last.Locks, last.Matching, last.records
-		t.Jobs, t.MatchingJobs = last.Jobs, last.MatchingJobs
-		t.Groups, t.MatchingGroups = last.Groups, last.MatchingGroups
+		last.LocksError = t.LocksError
+		return last
 	}
 	return t
 }
@@ -73,18 +71,32 @@ func followCluster(ctx context.Context, from Source, out chan<- Cluster) {
 	}
 }
 
-func followHistory(ctx context.Context, from Source, matches func(string) bool, out chan<- History) {
-	for send(ctx, out, ReadHistory(ctx, from, matches)) {
-		pause(ctx, 2*refresh, nil)
+// latestHistory is read less often than the table.
+type latestHistory struct {
+	known  chan struct{} // closed after the first reading
+	latest atomic.Pointer[History]
+}
+
+func (h *latestHistory) follow(ctx context.Context, from Source, s search) {
+	h.latest.Store(new(readHistory(ctx, from, s.findsPast)))
+	close(h.known)
+	for pause(ctx, 2*refresh, nil); ctx.Err() == nil; pause(ctx, 2*refresh, nil) {
+		h.latest.Store(new(readHistory(ctx, from, s.findsPast)))
 	}
 }
 
-func followTable(ctx context.Context, from Source, pattern string, out chan<- Table) {
-	changes := watcher{from: from, pattern: pattern, changed: make(chan struct{})}
+// get waits for the first reading. Without it, each stream would begin with a verdict that misses stuck locks.
+func (h *latestHistory) get() History {
+	<-h.known
+	return *h.latest.Load()
+}
+
+func followTable(ctx context.Context, from Source, s search, history func() History, out chan<- Table) {
+	changes := watcher{from: from, changed: make(chan struct{})}
 	defer changes.stop()
 	for least := minPause; ; {
 		begun := time.Now()
-		table := readTable(ctx, from, pattern)
+		table := readTable(ctx, from, s, history)
 		rest := min(max(least, restFactor*time.Since(begun)), readLimit)
 		if !send(ctx, out, table) {
 			return
@@ -104,7 +116,6 @@ func followTable(ctx context.Context, from Source, pattern string, out chan<- Ta
 // watcher tells when a lock is granted or freed.
 type watcher struct {
 	from    Source
-	pattern string
 	changed chan struct{}
 
 	cancel  context.CancelFunc // nil while it does not run
@@ -121,7 +132,7 @@ func (w *watcher) start(ctx context.Context) {
 // run blocks until the next listing is due. That keeps it from reading every change of a busy
 // cluster. It does not use client.Watch, which lists all locks, free ones too, and remembers each.
 func (w *watcher) run(ctx context.Context) {
-	req := client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: w.pattern}, Limit: 1}
+	req := client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: "*"}, Limit: 1}
 	for res, err := range client.Changes(ctx, w.from, req) { // the next listing shows an error
 		if err == nil && (res.Since == 0 || res.TotalMatching > 0) {
 			send(ctx, w.changed, struct{}{})

@@ -91,6 +91,26 @@ func TestFollowDoesNotReadTheLocksThatItDoesNotShow(t *testing.T) {
 	})
 }
 
+func TestOutageShowsNoWrongNumberAndNoOldFinding(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.hold("a", "web-1", time.Hour, 1)
+		s.runJob("report", "@daily", func() error { return nil })
+		time.Sleep(31 * time.Second)
+		s.took(func() { s.Isolate(s.viewer) }, func(v overview.View) bool {
+			if v.LocksError == "" {
+				return false
+			}
+			if !v.CountsHidden || v.Held != 0 || finds(v, "has held") || len(v.Jobs) != 1 || time.Since(v.ReadAt) < time.Second || time.Since(v.ReadAt) > 5*time.Second {
+				s.Errorf("%+v", v)
+			}
+			return true
+		})
+		if v := s.read(""); !v.CountsHidden || v.Held != 0 || !v.ReadAt.IsZero() {
+			s.Errorf("a new viewer gets %+v", v)
+		}
+	})
+}
+
 func TestFollowKeepsTheLastLocksWithoutALeader(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.hold("a", "web-1", time.Hour, 0)

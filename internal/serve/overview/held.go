@@ -3,10 +3,8 @@ package overview
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 )
@@ -14,59 +12,76 @@ import (
 // maxPage is how many locks a member lists at once.
 const maxPage = 1000
 
-// readHeld lists the first held locks that match, and counts all of them. It leaves out the records
-// of jobs and groups, and returns how many of those the caller can see in the whole table.
-func readHeld(ctx context.Context, from Source, pattern string) (held *client.GetLocksResult, records int32, err error) {
-	if records, err = countRecords(ctx, from, "*"); err != nil {
-		return nil, 0, err
-	}
-	ask := client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true}, Limit: min(maxLocks+records, maxPage)}
-	held, skipped := &client.GetLocksResult{HasMore: true}, int32(0)
-	for held.HasMore && len(held.Locks) < maxLocks {
-		page, err := from.GetLocks(ctx, &ask)
-		if err != nil {
-			return nil, 0, err
-		}
-		if held.TotalMatching, held.HasMore = page.TotalMatching, page.HasMore && len(page.Locks) > 0; held.HasMore {
-			ask.StartAfter = page.Locks[len(page.Locks)-1].LockID
-		}
-		locks := slices.DeleteFunc(page.Locks, func(info *client.LockInfo) bool { return jobrecord.StoresState(info) || hidesGroupLock(pattern, info) })
-		held.Locks, skipped = append(held.Locks, locks...), skipped+int32(len(page.Locks)-len(locks))
-	}
-	namesakes := countNamesakes(held.Locks)
-	records = max(0, records-namesakes)
-	if held.HasMore && skipped < records {
-		matching, err := countRecords(ctx, from, pattern)
-		if err != nil {
-			return nil, 0, err
-		}
-		skipped = max(skipped, matching-namesakes)
-	}
-	held.TotalMatching -= skipped
-	return held, records, nil
+// heldLocks are those that a search finds.
+type heldLocks struct {
+	first     []*client.LockInfo
+	matching  int32
+	namesakes int32  // ordinary locks that countRecords takes for records
+	note      string // says what the search has missed
 }
 
-// countNamesakes counts the ordinary locks that countRecords takes for records.
+// readHeld leaves out the records of jobs and groups, and returns how many of those the caller can see in the whole table.
+func readHeld(ctx context.Context, from Source, s search) (held heldLocks, records int32, err error) {
+	if records, err = countRecords(ctx, from); err != nil {
+		return held, 0, err
+	}
+	if s.text == "" {
+		held, err = readFirstHeld(ctx, from, records)
+	} else if found, failed := s.scan(ctx, from); failed != nil {
+		held.note = "The search has failed: " + reason(failed)
+	} else {
+		held = found
+	}
+	return held, max(0, records-held.namesakes), err
+}
+
+func readFirstHeld(ctx context.Context, from Source, records int32) (held heldLocks, _ error) {
+	ask := client.GetLocksRequest{Filter: &client.LockFilter{OnlyHeld: true}, Limit: min(maxLocks+records, maxPage)}
+	more, skipped := true, int32(0)
+	for more && len(held.first) < maxLocks {
+		page, err := nextPage(ctx, from, &ask)
+		if err != nil {
+			return held, err
+		}
+		locks := slices.DeleteFunc(page.Locks, search{}.skips)
+		held.first, skipped = append(held.first, locks...), skipped+int32(len(page.Locks)-len(locks))
+		held.matching, more = page.TotalMatching, page.HasMore
+	}
+	held.namesakes = countNamesakes(held.first)
+	if more {
+		skipped = max(skipped, records-held.namesakes)
+	}
+	held.matching -= skipped
+	return held, nil
+}
+
+// nextPage lists a page, and moves ask behind it. It asks for all holders only once it has met a shared lock.
+func nextPage(ctx context.Context, from Source, ask *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	page, err := from.GetLocks(ctx, ask)
+	if err != nil {
+		return nil, err
+	}
+	if !ask.IncludeWaiters && slices.ContainsFunc(page.Locks, func(info *client.LockInfo) bool { return info.HolderCount > 1 }) {
+		ask.IncludeWaiters = true
+		return nextPage(ctx, from, ask)
+	}
+	if page.HasMore = page.HasMore && len(page.Locks) > 0; page.HasMore {
+		ask.StartAfter = page.Locks[len(page.Locks)-1].LockID
+	}
+	return page, nil
+}
+
 func countNamesakes(locks []*client.LockInfo) (n int32) {
 	for _, info := range locks {
-		if jobrecord.JobOf(info.LockID) != "" {
+		if jobrecord.JobOf(info.LockID) != "" && !jobrecord.StoresState(info) {
 			n++
 		}
 	}
 	return n
 }
 
-// hidesGroupLock is false in a search for such locks. Somebody may want to release one.
-func hidesGroupLock(pattern string, info *client.LockInfo) bool {
-	return grouprecord.IsRecord(info) && !strings.Contains(pattern, grouprecord.Stem)
-}
-
-// countRecords counts the records that a pattern matches by the name of their job or group.
-func countRecords(ctx context.Context, from Source, pattern string) (n int32, _ error) {
-	for _, filter := range []*client.LockFilter{jobrecord.Filter(pattern), grouprecord.Filter(pattern)} {
-		if !strings.HasSuffix(pattern, "*") || input.Pattern("", filter.LockIDPattern) != nil {
-			continue
-		}
+func countRecords(ctx context.Context, from Source) (n int32, _ error) {
+	for _, filter := range []*client.LockFilter{jobrecord.Filter("*"), grouprecord.Filter("*")} {
 		page, err := from.GetLocks(ctx, &client.GetLocksRequest{Filter: filter, Limit: 1})
 		if err != nil {
 			return 0, err

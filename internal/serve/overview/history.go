@@ -1,8 +1,8 @@
 package overview
 
 import (
+	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +33,8 @@ type History struct {
 	Deadlocks []Deadlock `json:"deadlocks,omitempty"`
 	// Notes say what is unavailable.
 	Notes []string `json:"notes,omitempty"`
+
+	blockages []*pb.Blockage // all of them, the longest first
 }
 
 // Contention is a pb.Contention.
@@ -83,6 +85,13 @@ type HistorySource interface {
 // ReadHistory returns the history of the locks that match. Leader changes count as those of the name "".
 // What cannot be read is a note.
 func ReadHistory(ctx context.Context, from Source, matches func(lock string) bool) History {
+	return readHistory(ctx, from, func(lock, _ string) bool { return matches(lock) })
+}
+
+// filter chooses rows. An event without a lock names its instances in its reason, which then counts as the holder.
+type filter func(lock, holder string) bool
+
+func readHistory(ctx context.Context, from Source, matches filter) History {
 	source, ok := from.(HistorySource)
 	if !ok {
 		return historyOf(diagnostics.Unsupported(), matches)
@@ -96,24 +105,13 @@ func ReadHistory(ctx context.Context, from Source, matches func(lock string) boo
 	return historyOf(all, matches)
 }
 
-// matcher applies a pattern as GetLocks does. One that GetLocks refuses matches nothing.
-func matcher(pattern string) func(lock string) bool {
-	if input.Pattern("", pattern) == nil {
-		wildcards := strings.NewReplacer(`\*`, ".*", `\?`, ".")
-		if re, err := regexp.Compile("^" + wildcards.Replace(regexp.QuoteMeta(pattern)) + "$"); err == nil {
-			return re.MatchString
-		}
-	}
-	return func(string) bool { return false }
-}
-
-func historyOf(all *pb.History, matches func(string) bool) History {
-	h := History{Notes: all.Notes}
+func historyOf(all *pb.History, matches filter) History {
+	h := History{Notes: all.Notes, blockages: all.Blockages}
 	if all.Since != nil {
 		h.Since, h.Until = all.Since.AsTime(), all.Until.AsTime()
 	}
 	for _, c := range all.Contended {
-		if matches(c.LockId) && len(h.Contended) < maxContended {
+		if matches(c.LockId, c.LongestHolder) && len(h.Contended) < maxContended {
 			h.Contended = append(h.Contended, contentionOf(c))
 		}
 	}
@@ -132,11 +130,12 @@ func historyOf(all *pb.History, matches func(string) bool) History {
 }
 
 // eventsOf returns the events that match. The locks of a group that one process has lost together are one event.
-func eventsOf(all []*pb.Event, matches func(string) bool) (events []Event) {
+func eventsOf(all []*pb.Event, matches filter) (events []Event) {
 	const durationChars = "0123456789.hms" // each lock notices a pause of another length
 	latest := map[[3]string]int{}          // by group, process and reason
 	for _, e := range all {
-		if !matches(e.LockId) && !slices.ContainsFunc(e.Deadlock.GetLinks(), func(link *pb.Deadlock_Link) bool { return matches(link.LockId) }) {
+		matchesLink := func(link *pb.Deadlock_Link) bool { return matches(link.LockId, link.Holder) }
+		if !matches(e.LockId, cmp.Or(e.Holder, e.Reason)) && !slices.ContainsFunc(e.Deadlock.GetLinks(), matchesLink) {
 			continue
 		}
 		event := eventOf(e)
@@ -179,7 +178,9 @@ func deadlockOf(d *pb.Deadlock) Deadlock {
 
 // DeadlocksOf returns the deadlocks in which a lock is held.
 func (h *History) DeadlocksOf(lock string) []Deadlock {
-	return slices.DeleteFunc(slices.Clone(h.Deadlocks), func(d Deadlock) bool {
-		return !slices.ContainsFunc(d.Links, func(link Link) bool { return link.Lock == lock })
-	})
+	return slices.DeleteFunc(slices.Clone(h.Deadlocks), func(d Deadlock) bool { return !d.holds(lock) })
+}
+
+func (d *Deadlock) holds(lock string) bool {
+	return slices.ContainsFunc(d.Links, func(link Link) bool { return link.Lock == lock })
 }

@@ -12,12 +12,18 @@ func (v *View) nameClients() {
 	}
 	for _, l := range v.Locks {
 		add(l.Holder)
+		for _, holder := range l.OtherHolders {
+			add(holder)
+		}
 		for _, w := range l.Queue {
 			add(w.Client)
 		}
 	}
 	for _, job := range v.Jobs {
 		add(job.RunningOn)
+		for _, attempt := range job.History {
+			add(attempt.Instance)
+		}
 	}
 	for _, c := range v.History.Contended {
 		add(c.LongestHolder)

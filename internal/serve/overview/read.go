@@ -5,14 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
-	"github.com/raftlock/raftlock/internal/jobrecord"
 )
 
 // A view shows at most this much. A search finds the rest.
@@ -20,8 +17,6 @@ const (
 	maxLocks  = 100
 	maxJobs   = 100
 	maxGroups = 20
-	maxQueue  = 10
-	maxQueues = 1000 // that are compared to find the longest ones: one page of GetLocks
 )
 
 // readLimit bounds each read. Without a leader, a listing would wait much longer.
@@ -33,27 +28,18 @@ type Source interface {
 	GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error)
 }
 
-// Read returns the view of this moment. What cannot be read is a finding. search
-// is a part of a lock's name, or a pattern for the whole name if it has * or ?.
+// Read returns the view of this moment. What cannot be read is a finding. search is a part of a name
+// or a holder, or a pattern for the whole of it if it has * or ?. Its case and outer spaces do not matter.
 func Read(ctx context.Context, from Source, search string) View {
+	s := newSearch(search)
+	history := sync.OnceValue(func() History { return readHistory(ctx, from, s.findsPast) })
 	var table Table
-	var history History
 	var listing sync.WaitGroup
-	listing.Go(func() { table = readTable(ctx, from, patternOf(search)) })
-	listing.Go(func() { history = ReadHistory(ctx, from, matcher(patternOf(search))) })
+	listing.Go(func() { table = readTable(ctx, from, s, history) })
+	listing.Go(func() { history() })
 	cluster := readCluster(ctx, from)
 	listing.Wait()
-	return judge(cluster, table, history)
-}
-
-func patternOf(search string) string {
-	switch {
-	case search == "":
-		return "*"
-	case strings.ContainsAny(search, "*?"):
-		return search
-	}
-	return "*" + search + "*"
+	return judge(cluster, table, history())
 }
 
 func readCluster(ctx context.Context, from Source) Cluster {
@@ -66,65 +52,76 @@ func readCluster(ctx context.Context, from Source) Cluster {
 	return clusterOf(status)
 }
 
-func readTable(ctx context.Context, from Source, pattern string) Table {
+// readTable calls history, which may block, after it has listed the queues.
+func readTable(ctx context.Context, from Source, s search, history func() History) Table {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
-	t := Table{Locks: []Lock{}}
-	var held, contested *client.GetLocksResult
+	var t Table
+	var held heldLocks
+	var contested queues
+	var scheduled jobs
 	var errs [4]error
 	var reads sync.WaitGroup // reads that arrive together share their question to the quorum
-	reads.Go(func() { held, t.records, errs[0] = readHeld(ctx, from, pattern) })
-	reads.Go(func() {
-		contested, errs[1] = from.GetLocks(ctx, &client.GetLocksRequest{
-			Filter: &client.LockFilter{LockIDPattern: pattern, OnlyHeld: true, OnlyContested: true}, Limit: maxQueues, IncludeWaiters: true,
-		})
-	})
-	reads.Go(func() { t.Jobs, t.MatchingJobs, errs[2] = readJobs(ctx, from, pattern) })
-	reads.Go(func() { t.Groups, t.MatchingGroups, errs[3] = readGroups(ctx, from, pattern) })
+	reads.Go(func() { held, t.records, errs[0] = readHeld(ctx, from, s) })
+	reads.Go(func() { contested, errs[1] = readQueues(ctx, from, history) })
+	reads.Go(func() { scheduled, errs[2] = readJobs(ctx, from, s) })
+	reads.Go(func() { t.Groups, t.MatchingGroups, errs[3] = readGroups(ctx, from, s) })
 	reads.Wait()
 	if err := cmp.Or(errs[:]...); err != nil {
-		t.LocksError = reason(err)
-		return t
+		return Table{Locks: []Lock{}, LocksError: reason(err)}
 	}
-	if contested.HasMore {
-		t.Unread = contested.TotalMatching - int32(len(contested.Locks))
-	}
-	slices.SortStableFunc(contested.Locks, func(a, b *client.LockInfo) int { return cmp.Compare(contenders(b), contenders(a)) })
-	now, shown := time.Now(), map[string]bool{}
-	for _, info := range slices.Concat(contested.Locks, held.Locks) {
-		if len(t.Locks) < maxLocks && !shown[info.LockID] && !hidesGroupLock(pattern, info) {
-			shown[info.LockID] = true
-			t.Locks = append(t.Locks, lockOf(info, now))
-		}
-	}
-	t.Matching = max(held.TotalMatching, int32(len(t.Locks)))
+	now := time.Now()
+	t.ReadAt, t.Unread, t.SearchNote = now.UTC(), contested.unread, held.note
+	t.Jobs, t.MatchingJobs = scheduled.shown, scheduled.matching
+	t.findings = append(contested.findings(now), scheduled.findings...)
+	t.chooseLocks(contested.worstFirst, held, s)
 	return t
 }
 
-func readJobs(ctx context.Context, from Source, pattern string) (shown []jobrecord.Status, matching int, err error) {
-	jobs, err := jobrecord.List(ctx, from, pattern)
-	slices.SortStableFunc(jobs, func(a, b jobrecord.Status) int {
-		return cmp.Or(cmp.Compare(b.Ahead, a.Ahead), b.GaveUp.Compare(a.GaveUp), cmp.Compare(b.Overdue, a.Overdue), sharesName(b)-sharesName(a))
+// chooseLocks fills Locks and Matching, once the findings are made.
+func (t *Table) chooseLocks(worstFirst []queue, held heldLocks, s search) {
+	var byRank [3][]*queue
+	choose := func(q *queue) {
+		if rank := s.rank(q.LockInfo); rank >= 0 && len(byRank[rank]) < 2*maxLocks { // a lock can come twice
+			byRank[rank] = append(byRank[rank], q)
+		}
+	}
+	for i := range worstFirst {
+		choose(&worstFirst[i])
+	}
+	others := make([]queue, len(held.first))
+	for i, info := range held.first {
+		others[i].LockInfo = info
+		choose(&others[i])
+	}
+	t.Locks = make([]Lock, 0, min(maxLocks, len(others)))
+	shown := map[string]bool{}
+	for _, q := range slices.Concat(byRank[:]...) {
+		if len(t.Locks) < maxLocks && !shown[q.LockID] {
+			shown[q.LockID] = true
+			t.Locks = append(t.Locks, lockOf(q, s, t.ReadAt))
+		}
+	}
+	t.Matching = max(held.matching, int32(len(t.Locks)))
+	if s.text == "" {
+		t.listed = t.Matching
+	}
+	for i := range worstFirst {
+		q := &worstFirst[i]
+		isNamed := q.deadlocked || slices.ContainsFunc(t.findings, func(f Finding) bool { return f.Lock == q.LockID })
+		if isNamed && !shown[q.LockID] {
+			row := lockOf(q, s, t.ReadAt)
+			row.OutsideSearch = s.text != "" && s.rank(q.LockInfo) < 0
+			t.Locks = append(t.Locks, row)
+		}
+	}
+}
+
+func readGroups(ctx context.Context, from Source, s search) (shown []grouprecord.Status, matching int, err error) {
+	groups, err := grouprecord.List(ctx, from, "*")
+	groups = slices.DeleteFunc(groups, func(g grouprecord.Status) bool {
+		return !s.finds(g.Name) && !s.findsClient(g.Leader) && !slices.ContainsFunc(g.Instances, func(i grouprecord.Instance) bool { return s.findsClient(i.ID) })
 	})
-	for _, job := range jobs[:min(len(jobs), maxJobs)] {
-		shown = append(shown, job.WithHistory())
-	}
-	return shown, len(jobs), err
-}
-
-// sharesName is 1 for a job that may be two, and otherwise 0.
-func sharesName(job jobrecord.Status) int {
-	if job.OtherSchedule != "" || job.Doubled {
-		return 1
-	}
-	return 0
-}
-
-func readGroups(ctx context.Context, from Source, pattern string) (shown []grouprecord.Status, matching int, err error) {
-	if input.Pattern("", grouprecord.Filter(pattern).LockIDPattern) != nil { // no name is that long
-		return nil, 0, nil
-	}
-	groups, err := grouprecord.List(ctx, from, pattern)
 	slices.SortStableFunc(groups, func(a, b grouprecord.Status) int { return cmp.Compare(min(b.Unowned, 1), min(a.Unowned, 1)) })
 	return groups[:min(len(groups), maxGroups)], len(groups), err
 }

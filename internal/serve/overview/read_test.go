@@ -6,21 +6,6 @@ import (
 	"time"
 )
 
-func TestViewSaysThatItLeavesOutQueues(t *testing.T) {
-	inScene(t, func(s scene) {
-		s.hold("payroll", "web-1", time.Hour, 30)
-		for i := range 1000 {
-			s.hold(fmt.Sprint("device-", i), "fleet", time.Hour, 1)
-		}
-		if v := s.read(""); !finds(v, "leaves out 1 queue,") {
-			s.Errorf("the findings are %v", v.Findings)
-		}
-		if v := s.read("pay"); finds(v, "leaves out") || !finds(v, "has 30 waiters") {
-			s.Errorf("after a search, the findings are %v", v.Findings)
-		}
-	})
-}
-
 func TestViewIsBoundedAndBeginsWithTheLongestQueue(t *testing.T) {
 	inScene(t, func(s scene) {
 		for i := range 120 {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
@@ -42,7 +41,7 @@ type Cluster struct {
 	GrantsPerSecond float64 `json:"grants_per_second"`
 	Expired         int32   `json:"expired_last_minute"`
 	// CountsHidden is set if the five numbers above are not known: the caller may not
-	// look at all locks.
+	// look at all locks, or the locks cannot be listed.
 	CountsHidden bool `json:"counts_hidden,omitempty"`
 
 	// StatusError says why all of the above is missing.
@@ -70,7 +69,8 @@ type Member struct {
 
 // Table is the part of a view that shows locks.
 type Table struct {
-	// Locks has the longest queues first, then those of standbys, then other held locks by name.
+	// Locks has the stuck ones first, then the longest queues, then those of standbys, then other held locks by name.
+	// Locks and Jobs also have those that a finding names, whatever the search.
 	Locks []Lock `json:"locks"`
 	// Matching counts the held locks that match the search, shown or not.
 	Matching int32 `json:"matching"`
@@ -86,35 +86,14 @@ type Table struct {
 	MatchingGroups int `json:"matching_groups,omitempty"`
 	// LocksError says why Locks is missing or out of date.
 	LocksError string `json:"locks_error,omitempty"`
+	// ReadAt is when the locks, jobs and groups were read. It is zero if they are missing.
+	ReadAt time.Time `json:"read_at,omitzero"`
+	// SearchNote says what the search has missed.
+	SearchNote string `json:"search_note,omitempty"`
 
-	records int32 // of all jobs and groups; a view does not count them as locks
-}
-
-// Lock is a lock that is held. For a shared lock, it describes the oldest grant.
-type Lock struct {
-	Name    string `json:"name"`
-	Holder  string `json:"holder"`
-	Holders int32  `json:"holders"`
-	// Token is a string in JSON, because JavaScript rounds large numbers.
-	Token   int64     `json:"token,string"`
-	Since   time.Time `json:"since"`
-	HeldFor float64   `json:"held_seconds"`
-	Left    float64   `json:"left_seconds"`
-	Waiters int32     `json:"waiters"`
-	// LongestWait counts all waiters. Queue has only the first ones.
-	LongestWait float64  `json:"longest_wait_seconds"`
-	Queue       []Waiter `json:"queue,omitempty"`
-	// Lead marks a lock of client.Lead, a job or a group. Its waiters are standbys: they are meant to wait.
-	Lead bool `json:"lead,omitempty"`
-	// Caller is the identity and address of a holder that has asked over HTTP.
-	Caller string `json:"caller,omitempty"`
-}
-
-// Waiter is one place in a queue.
-type Waiter struct {
-	Client   string  `json:"client"`
-	Priority int32   `json:"priority"`
-	Waited   float64 `json:"waited_seconds"`
+	records  int32     // of all jobs and groups; a view does not count them as locks
+	listed   int32     // the held locks that the listing has counted; 0 in a search
+	findings []Finding // about all locks and jobs
 }
 
 func clusterOf(status *client.ClusterStatus) Cluster {
@@ -147,34 +126,6 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 		c.Members = append(c.Members, self)
 	}
 	return c
-}
-
-func hasStandbys(info *client.LockInfo) bool {
-	return info.Metadata[input.LeadKey] != "" || grouprecord.IsRecord(info)
-}
-
-// contenders counts the waiters that are no standbys.
-func contenders(info *client.LockInfo) int32 {
-	if hasStandbys(info) {
-		return 0
-	}
-	return info.WaiterCount
-}
-
-func lockOf(info *client.LockInfo, now time.Time) Lock {
-	l := Lock{
-		Name: info.LockID, Holder: info.OwnerID, Token: info.Version, Since: info.AcquiredAt.UTC(),
-		HeldFor: seconds(now.Sub(info.AcquiredAt)), Left: seconds(info.ExpiresAt.Sub(now)), Waiters: info.WaiterCount,
-		Holders: max(1, info.HolderCount), Lead: hasStandbys(info), Caller: info.Metadata[input.CallerKey],
-	}
-	for _, w := range info.WaitersInfo {
-		waited := seconds(now.Sub(w.EnqueuedAt))
-		l.LongestWait = max(l.LongestWait, waited)
-		if len(l.Queue) < maxQueue {
-			l.Queue = append(l.Queue, Waiter{Client: w.ClientID, Priority: w.Priority, Waited: waited})
-		}
-	}
-	return l
 }
 
 func seconds(d time.Duration) float64 { return float64(max(0, d).Milliseconds()) / 1000 }

@@ -13,10 +13,10 @@ import (
 )
 
 // PrintHistory writes the contended locks, the events and the notes. Each part begins with an empty line.
-func PrintHistory(out io.Writer, h overview.History) error {
+func PrintHistory(out io.Writer, h overview.History, clock func(*time.Time) string) error {
 	var rows [][]string
 	if len(h.Contended) > 0 {
-		rows = append(rows, nil, []string{"Contention since " + ClockTime(&h.Since)},
+		rows = append(rows, nil, []string{"Contention since " + clock(&h.Since)},
 			[]string{"LOCK", "WAITS", "TOTAL", "LONGEST", "TIMED OUT", "CANCELLED", "LONGEST HOLD", "BY", "LAST HOUR"})
 	}
 	for _, c := range h.Contended {
@@ -33,7 +33,7 @@ func PrintHistory(out io.Writer, h overview.History) error {
 		if e.More > 0 {
 			e.Lock += fmt.Sprintf(" +%d", e.More)
 		}
-		rows = append(rows, []string{ClockTime(&e.Time), strings.ReplaceAll(e.Kind, "_", " "), OrDash(e.Lock), OrDash(diagnostics.ShortName(e.Holder)), e.Reason})
+		rows = append(rows, []string{clock(&e.Time), strings.ReplaceAll(e.Kind, "_", " "), OrDash(e.Lock), OrDash(diagnostics.ShortName(e.Holder)), e.Reason})
 	}
 	for _, note := range h.Notes {
 		rows = append(rows, nil, []string{note})

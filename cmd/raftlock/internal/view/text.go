@@ -46,6 +46,9 @@ func ClockTime(t *time.Time) string {
 	return t.Local().Format("2006-01-02 15:04:05")
 }
 
+// UTCTime shows an instant with its zone.
+func UTCTime(t *time.Time) string { return t.UTC().Format(time.DateTime + " MST") }
+
 // Pairs shows a map in the order of its keys.
 func Pairs(m map[string]string) string {
 	var list []string

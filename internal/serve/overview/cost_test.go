@@ -1,0 +1,63 @@
+package overview_test
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// metered counts listings, and the locks in them.
+type metered struct {
+	overview.Source
+	calls, locks atomic.Int64
+}
+
+func (m *metered) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	result, err := m.Source.GetLocks(ctx, req)
+	m.calls.Add(1)
+	m.locks.Add(int64(len(result.Locks)))
+	return result, err
+}
+
+func TestViewReadsNoMoreForLocksThatNobodyWaitsFor(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.hold("stuck", "web-1", time.Hour, 1)
+		var costs [2][2]int64
+		for round, n := range []int{100, 1100} {
+			for i := range n {
+				s.hold(fmt.Sprint("device-", round, i), "fleet", time.Hour, 0)
+			}
+			from := &metered{Source: s.Node(s.viewer).Client()}
+			overview.Read(s.Context(), from, "")
+			costs[round] = [2]int64{from.calls.Load(), from.locks.Load()}
+		}
+		if costs[0] != costs[1] {
+			s.Errorf("the listings and their locks have grown: %v", costs)
+		}
+	})
+}
+
+func BenchmarkView(b *testing.B) {
+	for _, held := range []int{0, 100, 3000} {
+		b.Run(fmt.Sprint(held, " held"), func(b *testing.B) {
+			locks := testcluster.New(b, 1).Client()
+			for i := range held {
+				if _, err := locks.Acquire(b.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "fleet", TTL: time.Hour}); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportAllocs()
+			from := &metered{Source: locks}
+			for b.Loop() {
+				overview.Read(b.Context(), from, "")
+			}
+			b.ReportMetric(float64(from.calls.Load())/float64(b.N), "listings/op")
+		})
+	}
+}

@@ -1,0 +1,166 @@
+package overview
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/grouprecord"
+	"github.com/raftlock/raftlock/pb"
+)
+
+const (
+	longWait  = 30 * time.Second
+	longQueue = 20 // waiters
+	maxQueues = 20 * maxPage
+	// maxLookUps is how many stuck locks are read one by one, because nobody waits for them at this moment.
+	maxLookUps = 10
+)
+
+// queue is a lock that somebody waits for, or has given up on lately.
+type queue struct {
+	*client.LockInfo
+	longestWait time.Duration
+	blocked     time.Duration // how long its oldest grant has kept others waiting
+	gaveUp      int64         // in that time
+	moves       bool          // it was granted while its oldest waiter waited
+	deadlocked  bool
+}
+
+func (q *queue) isStuck() bool { return q.blocked >= longWait }
+
+func (q *queue) isLong() bool {
+	return q.longestWait >= longWait || contenders(q.LockInfo) >= longQueue && !q.moves
+}
+
+// queues are all that the verdict needs of the locks. To read them costs nothing for a lock that nobody waits for.
+type queues struct {
+	worstFirst []queue
+	unread     int32 // beyond maxQueues
+	// unreadStuck are beyond maxLookUps. If the history's list is full of stuck locks, there may be even more.
+	unreadStuck int32
+	mayBeMore   bool
+}
+
+func readQueues(ctx context.Context, from Source, history func() History) (all queues, _ error) {
+	ask := client.GetLocksRequest{Filter: &client.LockFilter{OnlyHeld: true, OnlyContested: true}, Limit: maxPage, IncludeWaiters: true}
+	var locks []*client.LockInfo
+	for more := true; more && all.unread == 0; {
+		page, err := nextPage(ctx, from, &ask)
+		if err != nil {
+			return all, err
+		}
+		locks, more = append(locks, page.Locks...), page.HasMore
+		if more && len(locks) >= maxQueues {
+			all.unread = max(1, page.TotalMatching-int32(len(locks)))
+		}
+	}
+	h, now := history(), time.Now()
+	isLong := func(b *pb.Blockage) bool { return b.Until.AsTime().Sub(b.Since.AsTime()) >= longWait }
+	blockages, missing := map[string]*pb.Blockage{}, []string(nil)
+	for _, b := range h.blockages {
+		blockages[b.LockId] = b
+		_, isListed := slices.BinarySearchFunc(locks, b.LockId, func(info *client.LockInfo, id string) int { return cmp.Compare(info.LockID, id) })
+		if isLong(b) && !isListed {
+			missing = append(missing, b.LockId)
+		}
+	}
+	all.unreadStuck = int32(max(0, len(missing)-maxLookUps))
+	all.mayBeMore = len(h.blockages) == diagnostics.MaxBlockages && isLong(h.blockages[len(h.blockages)-1])
+	others, err := lookUp(ctx, from, missing[:min(len(missing), maxLookUps)])
+	for _, info := range append(locks, others...) {
+		q := queueOf(info, blockages[info.LockID], now)
+		q.deadlocked = len(h.DeadlocksOf(info.LockID)) > 0
+		all.worstFirst = append(all.worstFirst, q)
+	}
+	slices.SortStableFunc(all.worstFirst, func(a, b queue) int { return compareQueues(&b, &a) })
+	return all, err
+}
+
+func compareQueues(a, b *queue) int {
+	if a.isStuck() && b.isStuck() {
+		return b.AcquiredAt.Compare(a.AcquiredAt) // this order stays while waiters come and go
+	}
+	return cmp.Or(compareBools(a.isStuck(), b.isStuck()), compareBools(a.isLong(), b.isLong()), cmp.Compare(contenders(a.LockInfo), contenders(b.LockInfo)))
+}
+
+func compareBools(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// lookUp returns those of the locks that are held.
+func lookUp(ctx context.Context, from Source, names []string) ([]*client.LockInfo, error) {
+	found, errs := make([]*client.LockInfo, len(names)), make([]error, len(names))
+	var reads sync.WaitGroup
+	for i, name := range names {
+		reads.Go(func() {
+			// A pattern has no escapes, but ? also matches a *.
+			filter := &client.LockFilter{LockIDPattern: strings.ReplaceAll(name, "*", "?"), OnlyHeld: true}
+			page, err := nextPage(ctx, from, &client.GetLocksRequest{Filter: filter, Limit: maxPage})
+			if errs[i] = err; err != nil {
+				return
+			}
+			if at := slices.IndexFunc(page.Locks, func(info *client.LockInfo) bool { return info.LockID == name }); at >= 0 {
+				found[i] = page.Locks[at]
+			}
+		})
+	}
+	reads.Wait()
+	return slices.DeleteFunc(found, func(info *client.LockInfo) bool { return info == nil }), cmp.Or(errs...)
+}
+
+// queueOf joins the waits of this moment with those that have ended in vain. b may be nil.
+func queueOf(info *client.LockInfo, b *pb.Blockage, now time.Time) queue {
+	q, since := queue{LockInfo: info}, now
+	if contenders(info) > 0 {
+		for _, w := range info.WaitersInfo {
+			q.longestWait = max(q.longestWait, now.Sub(w.EnqueuedAt))
+		}
+		since = now.Add(-q.longestWait)
+		if granted := lastProgress(info); granted.After(since) {
+			since, q.moves = granted, true
+		}
+		q.blocked = now.Sub(since)
+	}
+	if b.GetToken() == info.Version && b != nil {
+		until := b.Until.AsTime()
+		if contenders(info) > 0 {
+			until = now
+		}
+		q.blocked, q.gaveUp = max(q.blocked, until.Sub(b.Since.AsTime())), b.GaveUp
+	}
+	return q
+}
+
+// lastProgress is the last grant that a waiter could have got. Readers that pass do not help a writer.
+func lastProgress(info *client.LockInfo) time.Time {
+	needsAll := func(w *client.WaiterInfo) bool { return w.Weight == w.Limit }
+	if len(info.Holders) == 0 || slices.ContainsFunc(info.WaitersInfo, needsAll) {
+		return info.AcquiredAt
+	}
+	return info.Holders[len(info.Holders)-1].AcquiredAt
+}
+
+func hasStandbys(info *client.LockInfo) bool {
+	return info.Metadata[input.LeadKey] != "" || grouprecord.IsRecord(info)
+}
+
+// contenders counts the waiters that are no standbys.
+func contenders(info *client.LockInfo) int32 {
+	if hasStandbys(info) {
+		return 0
+	}
+	return info.WaiterCount
+}

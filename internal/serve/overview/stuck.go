@@ -1,0 +1,113 @@
+package overview
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/input"
+)
+
+const releaseRisk = "A forced release does not stop the holder. It may go on working beside the next one, and then only fencing tokens protect your data."
+
+// findings names the worst locks, and counts the others. A deadlock has its own finding.
+func (all *queues) findings(now time.Time) (found []Finding) {
+	stuck, long := all.unreadStuck, int32(0)
+	for i := range all.worstFirst {
+		switch q, hasRoom := &all.worstFirst[i], len(found) < maxNamed; {
+		case q.deadlocked:
+		case q.isStuck() && hasRoom:
+			found = append(found, q.stuckFinding(now))
+		case q.isStuck():
+			stuck++
+		case q.isLong() && hasRoom:
+			f := warning(`The queue of "%s" has %s. The oldest has waited for %s.`, q.LockID, count(q.WaiterCount, "waiter"), Span(q.longestWait.Seconds()))
+			f.Lock, f.Advice = q.LockID, []string{"If that lasts, hold the lock for less time, or split it into several locks."}
+			found = append(found, f)
+		case q.isLong():
+			long++
+		}
+	}
+	if stuck > 0 && all.mayBeMore {
+		found = append(found, warning("Also stuck: at least %s.", count(stuck, "more lock")))
+	} else if stuck > 0 {
+		found = append(found, warning("Also stuck: %s.", count(stuck, "more lock")))
+	}
+	if long > 0 {
+		found = append(found, warning("Also with a long queue: %s.", count(long, "more lock")))
+	}
+	if all.unread > 0 {
+		found = append(found, warning("So many locks have waiters that this check leaves out %s.", count(all.unread, "queue")))
+	}
+	return found
+}
+
+func (q *queue) stuckFinding(now time.Time) Finding {
+	f := warning(`%s has held "%s" for %s`, diagnostics.ShortName(q.OwnerID), q.LockID, Span(seconds(now.Sub(q.AcquiredAt))))
+	if waiters := contenders(q.LockInfo); waiters > 0 {
+		f.Text += ", and blocks " + count(waiters, "waiter")
+	}
+	f.Text += "."
+	if q.gaveUp > 0 {
+		f.Text += fmt.Sprintf(" In %s, %s timed out or gave up.", Span(q.blocked.Seconds()), count(int32(q.gaveUp), "caller"))
+	}
+	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo), describeRenewals(q.LockInfo, now)}
+	f.Command, f.Risk = releaseCommand(q.LockID, q.Version), releaseRisk
+	return f
+}
+
+func describeHolder(info *client.LockInfo) string {
+	text := "The holder has the client ID " + info.OwnerID
+	if caller := info.Metadata[input.CallerKey]; caller != "" {
+		text = "The holder has asked over HTTP, as " + caller
+	} else if process := processOf(info.OwnerID); process != "" {
+		text = "The holder is " + process
+	}
+	own := ownMetadata(info)
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(own)) {
+		pairs = append(pairs, key+"="+own[key])
+	}
+	if pairs != nil {
+		text += ", with the metadata " + strings.Join(pairs, ", ")
+	}
+	return text + "."
+}
+
+// describeRenewals relies on this: waiters do not modify a lock, and a holder renews before half of its TTL is over.
+func describeRenewals(info *client.LockInfo, now time.Time) string {
+	ago, left := seconds(now.Sub(info.LastModifiedAt)), seconds(info.ExpiresAt.Sub(now))
+	switch {
+	case info.HolderCount > 1:
+		return fmt.Sprintf("It is the oldest of %d holders, and its share expires in %s unless it is renewed. If it hangs, stop it.", info.HolderCount, Span(left))
+	case !info.LastModifiedAt.After(info.AcquiredAt):
+		return fmt.Sprintf("It has not renewed the lock yet. Unless it does, the lock expires in %s. If it hangs, stop it.", Span(left))
+	case ago <= left:
+		return fmt.Sprintf("It still renews the lock, last %s ago, so the lock will not expire. If it hangs, stop it: the lock then passes on within %s.", Span(ago), Span(ago+left+0.5))
+	}
+	return fmt.Sprintf("It has not renewed the lock for %s, so it may be dead. The lock expires in %s.", Span(ago), Span(left))
+}
+
+// releaseCommand has the token, so it never ends a newer grant.
+func releaseCommand(lock string, token int64) string {
+	flags := fmt.Sprintf("--force --token %d --reason stuck", token)
+	if strings.HasPrefix(lock, "-") {
+		return "raftlock release " + flags + " -- " + shellWord(lock)
+	}
+	return "raftlock release " + shellWord(lock) + " " + flags
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// shellWord quotes a name for a POSIX shell.
+func shellWord(name string) string {
+	if plainWord.MatchString(name) {
+		return name
+	}
+	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+}

@@ -22,8 +22,9 @@ fi
 
 PATH=$tools/bin:$tools/node_modules/.bin:$PATH
 REDOCLY_TELEMETRY=off REDOCLY_SUPPRESS_UPDATE_NOTICE=true redocly lint --extends recommended-strict docs/reference/openapi.json
-page=(internal/serve/statuspage/{history.js,page.d.ts})
-biome check --error-on-warnings --indent-style=space --line-width=120 "${page[@]}"
+page=(internal/serve/statuspage/{*.js,view.d.ts})
+# The scripts of the page share one scope, which only tsc sees.
+biome check --error-on-warnings --skip=correctness/noUnusedVariables --skip=style/useConst --indent-style=space --line-width=120 "${page[@]}"
 tsc --noEmit --checkJs --strict --target es2022 "${page[@]}"
 cd examples/http
 ruff check --no-cache .

@@ -296,7 +296,8 @@ func TestLongPageInABrowser(t *testing.T) {
 	c.hold("payroll", "cron-1", time.Hour)
 	c.holdMany(10_000)
 	shows("#shown", "100 of 10,00")
-	for range 3 { // JSON, Pause, search
+	b.await("nav", "Events")
+	for range 8 { // JSON, Pause, five sections, search
 		b.press("Tab", 9, "")
 	}
 	b.call("Input.insertText", object{"text": "ayrol"}, nil)
@@ -334,7 +335,7 @@ func checkAccessibility(t *testing.T, b *browser) {
 		told[node.Role.Value+" "+node.Name.Value] = true
 	}
 	for _, want := range []string{
-		"main ", "status ", "heading Members", "table Locks", "columnheader Holder", "searchbox Search locks by name", "button Release payroll",
+		"main ", "status ", "heading Members", "table Locks", "columnheader Holder", "searchbox Search all tables by name or holder", "button Release payroll",
 	} {
 		if !told[want] {
 			t.Errorf("a screen reader finds no %q", want)
@@ -364,29 +365,6 @@ func checkNoErrorAndNoOtherOrigin(t *testing.T, b *browser, origin string) {
 	if requests == 0 {
 		t.Error("the test has seen no request at all")
 	}
-}
-
-// TestLongScreenshots makes the pictures of the monitoring guide. It takes a minute, so that a holder seems to hang.
-func TestLongScreenshots(t *testing.T) {
-	if *screenshots == "" {
-		t.Skip("runs with -page.screenshots=DIRECTORY")
-	}
-	b := newBrowser(t, needProgram(t, "chromium", "chromium-browser"))
-	c := newWatchedCrew(t)
-	c.hold("invoices", "billing-2", 2*time.Minute, "billing-1", "billing-3", "export")
-	c.hold("scheduler", "web-1", 90*time.Second)
-	b.emulate(1200, 780, "light")
-	b.call("Page.navigate", object{"url": "http://" + c.http["n2"]}, nil)
-	b.await("#locks .held", "9s")
-	c.hold("account/4711", "web-3", time.Minute, "web-2")
-	c.hold("nightly-report", "cron-1", time.Hour)
-
-	c.stop("n3")
-	b.await("#findings", "billing-2")
-	b.emulate(1200, 868, "dark")
-	b.screenshot(filepath.Join(*screenshots, "page-trouble.png"))
-	b.emulate(390, 1260, "light")
-	b.screenshot(filepath.Join(*screenshots, "page-phone.png"))
 }
 
 func TestLongJobsInABrowser(t *testing.T) {
@@ -593,5 +571,5 @@ func TestLongPageBehindALoginGoesOnUntilTheLogout(t *testing.T) {
 		return err == nil && opened > alarms
 	})
 	loggedOut.Store(true)
-	b.await("#findings", "out of date")
+	b.await("#summary", "Log in again")
 }

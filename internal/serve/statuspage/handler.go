@@ -268,12 +268,12 @@ func answerRelease(w http.ResponseWriter, grant *client.ReleaseRequest, err erro
 	switch {
 	case err == nil:
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = fmt.Fprintf(w, "Released %q, which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone
+		_, _ = fmt.Fprintf(w, "Released \"%s\", which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		http.Error(w, fmt.Sprintf("%q may or may not be released: %v", grant.LockID, err), http.StatusServiceUnavailable)
+		http.Error(w, fmt.Sprintf(`"%s" may or may not be released: %v`, grant.LockID, err), http.StatusServiceUnavailable)
 	case errors.Is(err, client.ErrRateLimit), errors.Is(err, client.ErrPermissionDenied):
-		Refuse(w, fmt.Errorf("%q was not released: %w", grant.LockID, err))
+		Refuse(w, fmt.Errorf(`"%s" was not released: %w`, grant.LockID, err))
 	default:
-		http.Error(w, fmt.Sprintf("%q was not released: %v", grant.LockID, err), http.StatusConflict)
+		http.Error(w, fmt.Sprintf(`"%s" was not released: %v`, grant.LockID, err), http.StatusConflict)
 	}
 }

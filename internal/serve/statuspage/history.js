@@ -1,17 +1,5 @@
-// Shows the most contended locks and the recent events. Names reach the page through textContent only.
-// It runs after page.js, and uses the functions that page.d.ts declares.
+// Shows the most contended locks and the recent events.
 
-/**
- * @typedef {{name: string, waits: number, timed_out: number, cancelled: number, total_wait_seconds: number,
- *   longest_wait_seconds: number, longest_hold_seconds: number, longest_holder?: string,
- *   wait_seconds_by_minute: number[]}} Contention
- * @typedef {{time: string, kind: string, lock?: string, holder?: string, token?: string, reason: string,
- *   more?: number}} PastEvent
- * @typedef {{since?: string, until?: string, contended?: Contention[], events?: PastEvent[],
- *   matching_events?: number, notes?: string[]}} LockHistory
- */
-
-const minuteOfDay = new Intl.DateTimeFormat([], { timeStyle: "short", hourCycle: "h23" });
 const oneMinute = 60_000;
 
 const eventTitles = new Map([
@@ -19,13 +7,10 @@ const eventTitles = new Map([
   ["forced_release", "Forced release"],
   ["leader_change", "Leader change"],
   ["deadlock", "Deadlock"],
+  ["instance_lost", "Instance lost"],
+  ["release_at_restart", "Released at a restart"],
+  ["takeover", "Takeover"],
 ]);
-
-/** @param {number} seconds */
-function duration(seconds) {
-  if (seconds < 1) return `${Math.round(seconds * 1000)} ms`;
-  return seconds < 60 ? `${number(seconds)}s` : span(seconds);
-}
 
 /**
  * @param {HTMLElement} chart
@@ -40,10 +25,9 @@ function fillChart(chart, waits, history) {
     bar.style.height = wait ? `${Math.max(12, (100 * wait) / peak)}%` : "";
     bar.classList.toggle("waited", wait > 0);
     bar.classList.toggle("uncounted", begins + oneMinute <= Date.parse(history.since ?? ""));
-    bar.title = `${minuteOfDay.format(begins)}: ${duration(wait)}`;
   });
-  put($(".from", chart), minuteOfDay.format(bars[0].begins));
-  put($(".peak", chart), `peak at ${minuteOfDay.format(bars[waits.indexOf(peak)].begins)}`);
+  put($(".from", chart), `${minuteOfDay(bars[0].begins)} UTC`);
+  put($(".peak", chart), `peak at ${minuteOfDay(bars[waits.indexOf(peak)].begins)} UTC: ${duration(peak)}`);
 }
 
 /**
@@ -62,7 +46,7 @@ function fillContention(row, lock, history) {
   ];
   put($(".overdue", row), failed.filter(Boolean).join(", "));
   put($(".hold", row), lock.longest_holder ? duration(lock.longest_hold_seconds) : "–");
-  putClient($(".holder", row), lock.longest_holder ?? "");
+  put($(".holder", row), clientName(lock.longest_holder ?? ""));
   fillChart($(".chart", row), lock.wait_seconds_by_minute, history);
 }
 
@@ -76,35 +60,19 @@ function fillEvent(row, event) {
   put($(".name", row), event.lock ?? "–");
   const token = event.token ? `token ${event.token}` : "";
   put($(".token", row), event.more ? `and ${number(event.more)} more of its group` : token);
-  putClient($(".holder", row), event.holder ?? "–");
+  put($(".holder", row), clientName(event.holder ?? "–"));
   put($(".reason", row), event.reason);
 }
 
-/** @type {Map<string, string>} */
-let instanceNames = new Map();
-
-/**
- * putClient shows a client by the name of its instance, if it has one.
- * @param {HTMLElement} element
- * @param {string} clientID
- */
-function putClient(element, clientID) {
-  put(element, instanceNames.get(clientID) ?? clientID);
-  element.title = instanceNames.has(clientID) ? clientID : "";
-}
-
-/** @param {{history: LockHistory, instance_names?: Record<string, string>}} view */
-// biome-ignore lint/correctness/noUnusedVariables: page.js calls it
-function showHistory({ history, instance_names }) {
+/** @param {LockHistory} history */
+function showHistory(history) {
   const { contended = [], events = [], notes = [], matching_events = 0 } = history;
-  instanceNames = new Map(Object.entries(instance_names ?? {}));
-  list($("#notes"), "#finding", notes, byPlace, put);
-  const since = history.since && `since ${timeOfDay.format(new Date(history.since))}`;
+  list($("#notes"), "#line", notes, byPlace, put);
+  const since = history.since && `since ${when(history.since)}`;
   put($("#counted"), since ? `${contended.length ? "" : "no wait has ended "}${since}, not counting standbys` : "");
   $("#contention table").hidden = contended.length === 0;
   list($("#contended"), "#contended-lock", contended, byPlace, (row, lock) => fillContention(row, lock, history));
-  $("#recent").hidden = events.length === 0;
+  showSection("recent", events.length > 0);
   list($("#events"), "#event", events, byPlace, fillEvent);
-  const shown = `${events.length} of ${number(matching_events)}. Search to find others.`;
-  put($("#events-shown"), matching_events > events.length ? shown : "");
+  put($("#events-shown"), partOf(events.length, matching_events));
 }

@@ -2,7 +2,7 @@ package statuspage
 
 import (
 	"crypto/sha256"
-	_ "embed" // the files of the page
+	"embed"
 	"encoding/base64"
 	"strconv"
 	"strings"
@@ -13,16 +13,18 @@ var (
 	html string
 	//go:embed page.css
 	style string
-	//go:embed page.js
-	mainScript string
-	//go:embed history.js
-	historyScript string
+	//go:embed *.js
+	scripts embed.FS
 )
 
 // assemble returns the page as one document, and the policy that lets only its own
 // style and script run.
 func assemble(release bool) (page, policy string) {
-	script := mainScript + historyScript
+	script := `"use strict";` + "\n"
+	for _, name := range []string{"dom", "text", "verdict", "locks", "jobs", "history", "stream", "page"} {
+		text, _ := scripts.ReadFile(name + ".js") // it is embedded
+		script += string(text)
+	}
 	page = strings.NewReplacer("{{style}}", style, "{{script}}", script, "{{release}}", strconv.FormatBool(release)).Replace(html)
 	policy = "default-src 'none'; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 		"style-src " + hashOf(style) + "; script-src " + hashOf(script)

@@ -1,0 +1,65 @@
+// Shows the banner and the members.
+
+/**
+ * @param {HTMLElement} item
+ * @param {Finding} finding
+ */
+function fillFinding(item, finding) {
+  put($(".text", item), finding.text);
+  const link = $("a", item);
+  link.hidden = !finding.lock && !finding.job;
+  link.setAttribute("href", `#${finding.lock ? rowID("lock", finding.lock) : rowID("job", finding.job ?? "")}`);
+  put(link, finding.lock ? "Show the lock" : "Show the job");
+  list($(".advice", item), "#line", finding.advice ?? [], byPlace, put);
+  $(".command", item).hidden = !finding.command;
+  put($("code", item), finding.command ?? "");
+  put($(".risk", item), finding.risk ?? "");
+}
+
+/**
+ * @param {string} state
+ * @param {string} summary
+ * @param {Finding[]} findings
+ */
+function showVerdict(state, summary, findings) {
+  $("#verdict").dataset.state = state;
+  put($("#summary"), summary);
+  list($("#findings"), "#finding", findings, byPlace, fillFinding);
+  document.title = `${summary} · raftlock`;
+}
+
+/** @param {Member} member */
+function stateOf(member) {
+  if (!member.answers) return ["down", "No answer"];
+  if (member.problem) return ["down", "Not serving"];
+  if (member.warnings) return ["warning", "Needs attention"];
+  return ["ok", "Serving"];
+}
+
+/**
+ * @param {HTMLElement} card
+ * @param {Member} member
+ */
+function fillMember(card, member) {
+  const [state, words] = stateOf(member);
+  card.dataset.state = state;
+  card.classList.toggle("leader", member.role === "Leader");
+  put($(".name", card), member.name);
+  const hasLog = member.role !== "Client";
+  put($(".role", card), hasLog ? member.role : "No vote");
+  $("dl", card).hidden = !hasLog;
+  put($(".state", card), words);
+  const lag = member.lag_entries;
+  put($(".lag", card), lag === null ? "unknown" : `${number(lag)} ${lag === 1 ? "entry" : "entries"}`);
+  put($(".disk", card), member.disk_seconds ? `${number(member.disk_seconds * 1000)} ms` : "unknown");
+}
+
+/** @param {View} view */
+function showMembers(view) {
+  const mandate = view.mandate_left_seconds ? `, the arbiter's mandate lasts ${span(view.mandate_left_seconds)}` : "";
+  put($("#source"), view.member && `as seen by ${view.member}, term ${view.term}${mandate}`);
+  const all = view.members.some((member) => member.role === "Client") ? "Instances" : "Members";
+  put($("#members-title"), view.members_hidden ? "This member" : all);
+  put($('nav a[href="#cluster"]'), all);
+  list($("#members"), "#member", view.members, byName, fillMember);
+}

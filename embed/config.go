@@ -85,6 +85,7 @@ type Config struct {
 	// that lists no other member, because several instances started that way would form separate
 	// clusters and grant the same locks. It is needed only for the first start. Unset it when you
 	// add a second member, or a start with an empty DataDir would bootstrap another cluster.
+	// Each start logs a warning that replicas would share no locks, unless your program also sets Name.
 	//
 	// Give a standalone member its own ClusterName and CA. If a larger cluster with the same
 	// ClusterName expects a member with this Name at this address, the standalone member fails with

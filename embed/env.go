@@ -80,6 +80,9 @@ func (c *Config) readVariables() error {
 	if own.ClientTLSFiles == (TLSFiles{}) {
 		c.env.clientFiles = c.ClientTLSFiles
 	}
+	if own.Name == "" {
+		c.env.name = c.Name
+	}
 	if own.PeerCheck == "" {
 		c.env.peerCheck = c.PeerCheck
 	}

@@ -23,6 +23,7 @@ type environment struct {
 	// These are as they were read. A field of Config that differs is the program's choice.
 	peerFiles, clientFiles TLSFiles
 	peerCheck              PeerCheck
+	name                   string
 	audit                  *slog.Logger
 	auditFile              string
 }

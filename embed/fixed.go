@@ -44,6 +44,7 @@ func openFixed(a *assembly) (core, error) {
 		return nil, err
 	}
 	logStart(a.cfg, a.peerAddr)
+	a.cfg.warnOfStandalone()
 	f := fixed{name: cfg.Name}
 	cfg.Storage, cfg.Hooks.BadAddress = storage, peerwire.BadAddress
 	if a.cfg.peersNeedTLS() {

@@ -1,6 +1,8 @@
 package embed_test
 
 import (
+	"context"
+	"log/slog"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -8,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/kubetest"
+	"github.com/raftlock/raftlock/internal/testutil/testlog"
 )
 
 func TestOneErrorListsTheModes(t *testing.T) {
@@ -36,6 +39,23 @@ func TestStandaloneNeedsNoName(t *testing.T) {
 		}
 		if err := m.Close(); err != nil || m.Name() != "standalone" {
 			t.Errorf("%q has ended with %v", m.Name(), err)
+		}
+	}
+}
+
+func TestStandaloneWarnsUnlessTheProgramNamesIt(t *testing.T) {
+	for _, c := range []struct {
+		inProgram, inVariable string
+		warns                 bool
+	}{{"", "", true}, {"", "web-1", true}, {"n1", "", false}, {"n1", "web-1", false}} {
+		t.Setenv("RAFTLOCK_NAME", c.inVariable)
+		var logged testlog.Buffer
+		cfg := embed.Config{Standalone: true, Name: c.inProgram, DataDir: t.TempDir(), Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+		if err := embed.Run(t.Context(), cfg, func(context.Context, *embed.Member) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if warns := strings.Contains(logged.String(), `level=WARN msg="this instance is standalone`); warns != c.warns {
+			t.Errorf("%+v has logged:\n%s", c, logged.String())
 		}
 	}
 }

@@ -67,6 +67,4 @@ printf '{"Replace": {"%s": "%s"}}' "$goroot/src/testing/wine.go" "$work/wine.go"
 # Some tests run go list, so they get a go.exe with this machine's sources.
 windows_go="'WINEPATH=Z:$work' 'GOROOT=Z:$goroot' 'GOMODCACHE=Z:$("$GO" env GOMODCACHE)' GOPATH= GOCACHE="
 cd "$root"
-# That go.exe has no compiler, so this machine's go compiles the program of the README for Windows.
-"$GO" -C examples/service/smallest build -o /dev/null .
-"$GO" test -vet=off -skip '^TestReadmeProgramCompiles$' -overlay "$work/overlay.json" -exec "env $windows_go wine" "${@:-./...}"
+"$GO" test -vet=off -overlay "$work/overlay.json" -exec "env $windows_go wine" "${@:-./...}"

@@ -22,9 +22,10 @@ type claim struct {
 }
 
 var claims = []claim{
-	{page: "README.md", source: "examples/service/smallest/main.go", file: "tests/repo/docs_test.go", test: "TestReadmeProgramCompiles"},
+	{page: "README.md", source: readmeProgram, file: "examples/first/main_test.go", test: "TestProgramPrintsATokenAndWarnsOfReplicas"},
 	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "tests/repo/docs_test.go", test: "TestReadmeCommands"},
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
+	{page: "docs/guides/arbiter.md", source: "examples/service/smallest/main.go", file: "tests/repo/docs_test.go", test: "TestDocExample"},
 	{page: "docs/guides/without-sql.md", source: "examples/tusd/main.go", file: "examples/tusd/main_linux_test.go", test: "TestLongRolloutKeepsOpenUploads"},
 	{page: "docs/guides/testing.md", source: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", source: "tests/stores/expire_test.go", test: "TestLateWriteAfterExpireIsRefused"},

@@ -6,7 +6,6 @@ import (
 	"go/token"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -23,30 +22,33 @@ func readText(t *testing.T, name string) string {
 	return string(b)
 }
 
-const readmeProgram = "examples/service/smallest/main.go"
+const readmeProgram = "examples/first/main.go"
 
-// TestReadmeProgramCompiles checks that the first block of README.md is the whole of a program, and compiles that.
-func TestReadmeProgramCompiles(t *testing.T) {
-	t.Chdir(moduleRoot)
-	_, program, _ := strings.Cut(readText(t, readmeProgram), "\npackage main\n")
-	if first := fenced.FindStringSubmatch(readText(t, "README.md")); first == nil || first[2] != "package main\n"+program {
-		t.Errorf("README.md does not open with %s", readmeProgram)
+// program returns a command's source without its package comment.
+func program(t *testing.T, name string) string {
+	t.Helper()
+	_, code, ok := strings.Cut(readText(t, name), "\npackage main\n")
+	if !ok {
+		t.Fatalf("%s is no program", name)
 	}
-	if out, err := exec.CommandContext(t.Context(), "go", "-C", filepath.Dir(readmeProgram), "list", "-export").CombinedOutput(); err != nil {
-		t.Errorf("%v: %s", err, out)
+	return "package main\n" + code
+}
+
+// TestReadmeOpensWithAProgram checks that the first Go block of README.md is the whole of a program that a test runs.
+func TestReadmeOpensWithAProgram(t *testing.T) {
+	t.Chdir(moduleRoot)
+	_, rest, _ := strings.Cut(readText(t, "README.md"), "```go\n")
+	if !strings.HasPrefix(rest, program(t, readmeProgram)+"```\n") {
+		t.Errorf("README.md does not open with %s", readmeProgram)
 	}
 }
 
-// TestDocExample checks that the package pages show the program of README.md.
+// TestDocExample checks that the package pages show whole programs that are compiled.
 func TestDocExample(t *testing.T) {
 	t.Chdir(moduleRoot)
-	_, code, ok := strings.Cut(readText(t, readmeProgram), "\npackage main\n")
-	if !ok {
-		t.Fatalf("%s is no program", readmeProgram)
-	}
-	for _, name := range []string{"doc.go", "embed/doc.go"} {
-		if !strings.Contains(strings.NewReplacer("\n//\t", "\n", "\n//", "\n").Replace(readText(t, name)), code) {
-			t.Errorf("%s does not have the program of %s", name, readmeProgram)
+	for page, source := range map[string]string{"doc.go": "examples/service/smallest/main.go", "embed/doc.go": "examples/service/smallest/main.go"} {
+		if !strings.Contains(strings.NewReplacer("\n//\t", "\n", "\n//", "\n").Replace(readText(t, page)), program(t, source)) {
+			t.Errorf("%s does not have the program of %s", page, source)
 		}
 	}
 }
@@ -79,16 +81,15 @@ func TestReadmeCommands(t *testing.T) {
 	}
 }
 
-// TestReadmeGetsAPackage checks what go get would look for. TestLongGoGetAndGoInstall runs the command.
-func TestReadmeGetsAPackage(t *testing.T) {
+// TestReadmeGetsTheImportsOfItsProgram checks what go get would look for. TestLongGoGetAndGoInstall runs the command.
+func TestReadmeGetsTheImportsOfItsProgram(t *testing.T) {
 	t.Chdir(moduleRoot)
 	readme := readText(t, "README.md")
 	_, rest, _ := strings.Cut(readme, "\ngo get ")
 	line, _, _ := strings.Cut(rest, "\n")
-	for name := range strings.SplitSeq(line, " ") {
-		if !slices.ContainsFunc(modulePackages(t), func(p *goPackage) bool { return p.ImportPath == name }) {
-			t.Errorf("the go get of README.md names %q, which is no package of this module", name)
-		}
+	imports := regexp.MustCompile(regexp.QuoteMeta(module)+`[\w/]*`).FindAllString(program(t, readmeProgram), -1)
+	if !slices.Equal(strings.Fields(line), imports) {
+		t.Errorf("the go get of README.md names %q, but its program imports %q", line, imports)
 	}
 }
 

@@ -13,14 +13,14 @@ import (
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
-// TestLongGoGetAndGoInstall runs the go get and the go install of README.md
+// TestLongGoGetAndGoInstall runs the go get, the program and the go install of README.md
 // in an empty module. A replace directive stands in for the published version, and the
 // dependencies come from the module cache.
 func TestLongGoGetAndGoInstall(t *testing.T) {
 	testsize.LongOnly(t)
 	t.Chdir(moduleRoot)
 	get := regexp.MustCompile(`(?m)^go get .*$`).FindString(readText(t, "README.md"))
-	install := regexp.MustCompile(`(?m)^go install (.+)@latest$`).FindStringSubmatch(readText(t, "README.md"))
+	install := regexp.MustCompile("`go install (.+)@latest`").FindStringSubmatch(readText(t, "README.md"))
 	if get == "" || install == nil {
 		t.Fatal("README.md has no go get, or no go install")
 	}
@@ -32,7 +32,7 @@ func TestLongGoGetAndGoInstall(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod":  fmt.Sprintf("module example.com/user\n\nreplace %s => %q\n", module, root),
-		"main.go": readText(t, "examples/nightly/main.go"), // it imports the packages of that go get
+		"main.go": program(t, readmeProgram),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -48,7 +48,7 @@ func TestLongGoGetAndGoInstall(t *testing.T) {
 		}
 	}
 	run("go", strings.Fields(get)[1:]...)
-	run("go", "list", "-export", ".") // compiles, and does not link
+	run("go", "run", ".")
 
 	run("go", "get", install[1])
 	run("go", "install", install[1])

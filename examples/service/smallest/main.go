@@ -1,4 +1,4 @@
-// Command smallest is the program of the README. Start it several times with one DATABASE_URL
+// Command smallest is the program in the documentation of package embed. Start it several times with one DATABASE_URL
 // of PostgreSQL. One instance does the work, and another takes over when that one stops.
 package main
 

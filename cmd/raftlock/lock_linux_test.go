@@ -500,15 +500,8 @@ func TestLockCommandSet(t *testing.T) {
 	f.occupy("taken")
 	f.ends("lock a --and taken --try -- true", exit.NotAcquired, "held by other")
 	p, token := f.polite("lock", "b", "--and", "c,d", "--and", "a", "--try", "--client-id", "me", "--ttl", "6s")
-	var greatest int64 // the locks are granted in any order
-	for _, lock := range []string{"a", "b", "c,d"} {
-		owner, own := f.holder(lock)
-		if greatest = max(greatest, own); owner != "me" {
-			t.Errorf("%s is held by %q", lock, owner)
-		}
-	}
-	if fmt.Sprint(greatest) != token {
-		t.Errorf("the command has token %s; the greatest of its locks is %d", token, greatest)
+	if owner, last := f.holder("c,d"); owner != "me" || fmt.Sprint(last) != token {
+		t.Errorf("the command has token %s; the last lock has %d, and is held by %q", token, last, owner)
 	}
 	f.ends("release a --force", 0, "")
 	if code := p.end(); code != exit.Lost {

@@ -106,7 +106,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Somebody has been waiting for a lock for more than five minutes."
+          summary: "A lock has kept callers waiting for more than five minutes."
 
       - alert: RaftlockDeadlock
         expr: max by (job) (max_over_time(raftlock_deadlocks[2m])) > 0

@@ -185,7 +185,7 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: {severity: warning, job: raftlock}
-            exp_annotations: {summary: "Somebody has been waiting for a lock for more than five minutes."}
+            exp_annotations: {summary: "A lock has kept callers waiting for more than five minutes."}
 
   - interval: 1m
     input_series:

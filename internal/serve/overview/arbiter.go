@@ -74,3 +74,14 @@ func (o *arbiterOutage) finding(level Level) Finding {
 	f.Advice = []string{"Check the database or other store that keeps the arbiter's record. A restart of instances helps only if their settings are wrong."}
 	return f
 }
+
+// withoutCause returns notes that do not repeat the arbiter's error.
+func withoutCause(notes []string) (short []string) {
+	for _, note := range notes {
+		if before, _, found := strings.Cut(note, statustext.ArbiterFails); found {
+			note = before + "the arbiter is unavailable."
+		}
+		short = append(short, note)
+	}
+	return short
+}

@@ -3,10 +3,7 @@ package overview
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 // Level says how bad a finding is.
@@ -109,12 +106,7 @@ func (v *View) judgeMembers(outage *arbiterOutage) {
 	}
 	if outage != nil {
 		v.add(outage.finding(outageLevel))
-		v.History.Notes = slices.Clone(v.History.Notes)
-		for i, note := range v.History.Notes {
-			if before, _, found := strings.Cut(note, statustext.ArbiterFails); found {
-				v.History.Notes[i] = before + "the arbiter is unavailable."
-			}
-		}
+		v.History.Notes = withoutCause(v.History.Notes)
 	}
 	for _, m := range v.Members {
 		if m.Answers && m.Problem == "" && m.Lag != nil && *m.Lag >= farBehind {

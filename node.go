@@ -20,7 +20,6 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/serve/monitor"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
@@ -125,7 +124,7 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	hooks := &cfg.Hooks
 	startupConfig := &startup.Config{
 		Name: cfg.Name, ClusterName: cfg.ClusterName, InitialCluster: cfg.InitialCluster, ClientAddress: cfg.ClientAddress,
-		Storage: cfg.Storage, Clock: hooks.Clock.Shared(), Newest: command.NewestFormat, NewTable: NewStateMachine, JoinOnly: hooks.JoinOnly,
+		Storage: cfg.Storage, Clock: hooks.Clock.Shared(), NewTable: NewStateMachine, JoinOnly: hooks.JoinOnly,
 	}
 	bootstrap, stored, err := startup.Open(startupConfig)
 	if err != nil {
@@ -333,10 +332,10 @@ func (n *Node) replicaConfig(log *raft.MemoryStorage, stored *startup.Recovered)
 	return replica.Config{
 		Self: id.NodeID(), Smallest: membership.Names(id.Members)[0] == id.Name, Cluster: id.ClusterID,
 		Log: log, Table: NewStateMachine(), State: stored.State, Roster: stored.Members,
-		Known: stored.Newest(id), Met: n.bootstrap.Formats(),
-		Tick: n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
+		Known: stored.Newest(id),
+		Tick:  n.cfg.TickInterval, ElectionTicks: n.cfg.ElectionTicks, RequestTimeout: n.cfg.RequestTimeout,
 		Limits: (*replica.Limits)(&n.cfg.Limits), Compaction: n.cfg.compaction(), FreeBytes: n.cfg.FreeBytes,
-		Newest: command.NewestFormat, Seed: startup.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
+		Seed: startup.RandomID(), Logger: n.life.Logger, Watchers: n.watchers, Recorder: n.recorder,
 	}
 }
 

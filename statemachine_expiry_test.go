@@ -128,8 +128,8 @@ func replay(tb testing.TB, data []byte) {
 		} else if n%3 == 0 {
 			running.rescheduleAhead(command.Never, 0) // also from the middle of the heap
 		}
-		raw := e.Format.AppendEntry(nil, e)
-		decoded, err := command.NewestFormat.DecodeEntry(raw)
+		raw := command.AppendEntry(nil, e)
+		decoded, err := command.DecodeEntry(raw)
 		if err != nil {
 			tb.Fatalf("entry %d: %v", n, err)
 		}

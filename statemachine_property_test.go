@@ -725,19 +725,19 @@ func TestCodecKeepsWhatLogsHold(t *testing.T) {
 	check := func(log []command.Entry) string {
 		table := newTable()
 		for i := range log {
-			e, err := command.NewestFormat.DecodeEntry(log[i].Format.AppendEntry(nil, &log[i]))
+			e, err := command.DecodeEntry(command.AppendEntry(nil, &log[i]))
 			if d := codecDiff(log[i], e, err); d != "" {
 				return d
 			}
 			for _, c := range log[i].Commands {
 				c.Arrival = 0 // is not set on the way to the leader
-				back, err := command.NewestFormat.DecodeCommand(command.NewestFormat.AppendCommand(nil, &c))
+				back, err := command.DecodeCommand(command.AppendCommand(nil, &c))
 				if d := codecDiff(c, back, err); d != "" {
 					return d
 				}
 			}
 			for _, r := range table.apply(&log[i]).Results {
-				back, err := command.NewestFormat.DecodeResult(command.NewestFormat.AppendResult(nil, &r))
+				back, err := command.DecodeResult(command.AppendResult(nil, &r))
 				if d := codecDiff(r, back, err); d != "" {
 					return d
 				}

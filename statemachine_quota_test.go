@@ -59,8 +59,8 @@ func TestQuota(t *testing.T) {
 						Wait: step.kind == acquire, TTL: 100, Timeout: 1 << 40, Quota: c.quota,
 					}},
 				}
-				if reload { // as a follower gets it
-					decoded, err := command.NewestFormat.DecodeEntry(c.format.AppendEntry(nil, entry))
+				if reload && c.format.Has(command.Quotas) { // as a follower gets it
+					decoded, err := command.DecodeEntry(command.AppendEntry(nil, entry))
 					if err != nil {
 						t.Fatal(err)
 					}

@@ -749,12 +749,12 @@ func FuzzDecodeEntry(f *testing.F) {
 		f.Add(raw)
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		e, err := command.NewestFormat.DecodeEntry(raw)
+		e, err := command.DecodeEntry(raw)
 		if err != nil {
 			codectest.RequireKnownError(t, err)
 			return
 		}
-		if again := e.Format.AppendEntry(nil, &e); !bytes.Equal(again, raw) {
+		if again := command.AppendEntry(nil, &e); !bytes.Equal(again, raw) {
 			t.Fatalf("%x is written as %x", raw, again)
 		}
 		// Whatever can stand in the log can be applied, twice.

@@ -62,7 +62,7 @@ func firstState(disk storage.Storage, found *storage.Recovered) (*State, error) 
 	if index := found.Snapshot.GetIndex(); index > snapshot.FirstIndex {
 		loaded, err := fsm.Load(disk, index, raftlock.NewStateMachine())
 		if err == nil {
-			err = loaded.Fits(id.ClusterID, command.NewestFormat)
+			err = loaded.Fits(id.ClusterID)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("snapshot %d: %w", index, err)
@@ -84,7 +84,7 @@ func firstState(disk storage.Storage, found *storage.Recovered) (*State, error) 
 func ReadSnapshot(r io.Reader) (_ *State, err error) {
 	loaded := fsm.Loaded{Table: raftlock.NewStateMachine()}
 	if loaded.Header, err = loaded.Table.Restore(r); err == nil {
-		err = loaded.Fits(loaded.Header.Cluster, command.NewestFormat)
+		err = loaded.Fits(loaded.Header.Cluster)
 	}
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (s *State) apply(e *raftpb.Entry) error {
 		return nil
 	}
 	var entry command.Entry
-	if err := command.NewestFormat.DecodeEntryInto(e.GetData(), &entry); err != nil {
+	if err := command.DecodeEntryInto(e.GetData(), &entry); err != nil {
 		return err
 	}
 	s.Table.ApplyEach(&entry, nil)

@@ -22,7 +22,7 @@ type Traces struct {
 func TracesOf(entries []*raftpb.Entry) (t Traces) {
 	for _, e := range entries {
 		var entry command.Entry
-		if e.GetType() == raftpb.EntryNormal && command.NewestFormat.DecodeEntryInto(e.GetData(), &entry) == nil {
+		if e.GetType() == raftpb.EntryNormal && command.DecodeEntryInto(e.GetData(), &entry) == nil {
 			t.add(&entry)
 		}
 	}

@@ -503,7 +503,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs startup.Hello, session uint6
 	announce := func() {
 		p.met(&theirs)
 		o.noteInbound()
-		p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries, theirs.Newest()) })
+		p.loop.DoInOrder(func(r *replica.Replica) { r.InboundUp(o.id, session, carries) })
 	}
 	if !o.inbound.add(session, stream, carries, announce) {
 		return nil // a peer that still uses the stream opens a new one
@@ -532,7 +532,7 @@ func (p *Peers) receiveFrames(stream Stream, theirs startup.Hello, session uint6
 
 // frameOf reads a frame, and refuses what does not belong on the stream that it came over.
 func (p *Peers) frameOf(b []byte, theirs *startup.Hello, from, self uint64) (frame.Frame, error) {
-	f, err := frame.Decode(b, p.cfg.Boot.Newest)
+	f, err := frame.Decode(b)
 	if err != nil {
 		return f, err
 	}

@@ -106,7 +106,7 @@ func (b *besieged) harmless(said []byte) bool {
 	if o, err := frame.DecodeOffer(said); err == nil && present(o.Message) {
 		return false
 	}
-	f, err := frame.Decode(said, command.NewestFormat)
+	f, err := frame.Decode(said)
 	if err != nil {
 		return true
 	}
@@ -125,14 +125,14 @@ func (b *besieged) harmless(said []byte) bool {
 
 // sign makes a frame's raft messages those of n2 to n1, or none would be taken.
 func (b *besieged) sign(said []byte) []byte {
-	f, err := frame.Decode(said, command.NewestFormat)
+	f, err := frame.Decode(said)
 	if err != nil || len(f.Messages) == 0 {
 		return said
 	}
 	for _, m := range f.Messages {
 		m.From, m.To = new(b.id), new(b.node.bootstrap.Identity().NodeID())
 	}
-	signed, err := f.Encode(command.NewestFormat)
+	signed, err := f.Encode()
 	if err != nil {
 		return said
 	}
@@ -224,7 +224,7 @@ func FuzzPeer(f *testing.F) {
 	f.Add(byte(0), joinFrames(first, []byte("what is this")))
 	f.Add(byte(0), joinFrames([]byte(`{"protocol":1,"entries":1,"name":"n2","target":"n1","members_at":"9","refusal":{"vacant":true}}`)))
 	for _, sample := range peerFrames() {
-		frame, err := sample.Encode(command.NewestFormat)
+		frame, err := sample.Encode()
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -232,7 +232,7 @@ func FuzzPeer(f *testing.F) {
 		f.Add(byte(130), joinFrames(frame)) // signed
 	}
 	for kind := range raftpb.MessageType_name { // none of which says of when it is
-		frame, err := (&frame.Frame{Messages: []*raftpb.Message{{Type: new(raftpb.MessageType(kind))}}}).Encode(command.NewestFormat)
+		frame, err := (&frame.Frame{Messages: []*raftpb.Message{{Type: new(raftpb.MessageType(kind))}}}).Encode()
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -425,7 +425,7 @@ func TestCertificateOfAStrangerOpensNothing(t *testing.T) {
 // have a replacement that it has not applied yet. So it must not end the newcomer.
 func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		boot := &startup.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+		boot := &startup.Config{Name: "n1", ClusterName: "c"}
 		start := startup.New(boot, storage.Identity{
 			Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
 			Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}, "n2": {NodeID: 2, Incarnation: 2}},
@@ -451,7 +451,7 @@ func TestStartingMemberIsUnsureOfALostDisk(t *testing.T) {
 // founder has read its members, its hello says that it is alone. That hello must not end it,
 // even if the members are read while it answers.
 func TestStartingFounderIsNoSecondCluster(t *testing.T) {
-	boot := &startup.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+	boot := &startup.Config{Name: "n1", ClusterName: "c"}
 	founder := storage.Identity{
 		Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
 		Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},
@@ -493,7 +493,7 @@ func TestFounderThatDialsFromItsOldLogIsNoSecondCluster(t *testing.T) {
 		}
 		dial := func(context.Context, string) (Stream, error) { return &recited{frames: [][]byte{refusal}}, nil }
 		for stored, ends := range map[*membership.Roster]bool{grown: false, alone: true} {
-			boot := &startup.Config{Name: "n1", ClusterName: "c", Newest: command.NewestFormat}
+			boot := &startup.Config{Name: "n1", ClusterName: "c"}
 			start := startup.New(boot, storage.Identity{
 				Name: "n1", ClusterName: "c", ClusterID: 7, Incarnation: 1, Started: true,
 				Members: map[string]storage.MemberID{"n1": {NodeID: 1, Incarnation: 1}},

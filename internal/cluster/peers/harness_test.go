@@ -14,7 +14,6 @@ import (
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/storage"
@@ -37,7 +36,7 @@ func startMember(tb testing.TB, disk storage.Storage, dial func(context.Context,
 	const tick, timeout = 50 * time.Millisecond, 30 * time.Second
 	boot := &startup.Config{
 		Name: "n1", ClusterName: "c", InitialCluster: map[string]string{"n1": "here"}, Storage: disk,
-		Newest: command.NewestFormat, NewTable: NewTable,
+		NewTable: NewTable,
 	}
 	start, found, err := startup.Open(boot)
 	if err == nil {
@@ -61,7 +60,7 @@ func startMember(tb testing.TB, disk storage.Storage, dial func(context.Context,
 		err := m.loop.Run(replica.Config{
 			Self: id.NodeID(), Cluster: id.ClusterID, Log: log, Table: NewTable(), Roster: found.Members,
 			Tick: tick, ElectionTicks: 10, RequestTimeout: timeout, Limits: bounds,
-			Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 10), KeepLog: replica.FixedLog(1 << 10)}, Newest: command.NewestFormat, Logger: m.life.Logger,
+			Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 10), KeepLog: replica.FixedLog(1 << 10)}, Logger: m.life.Logger,
 		}, m.peers)
 		m.life.End(err)
 		m.loop.Close(err)

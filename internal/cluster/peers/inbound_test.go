@@ -16,7 +16,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/testutil/memnet"
 )
 
@@ -393,8 +392,8 @@ func TestStreamsThatComeUpInTheWrongOrder(t *testing.T) {
 	})
 }
 
-// A follower opens a stream to the leader, and is restarted with a newer build and another
-// client address. The hello on that stream arrives after those of the new process.
+// A follower opens a stream to the leader, and is restarted with another client address.
+// The hello on that stream arrives after those of the new process.
 func TestHelloFromBeforeARestartChangesNothing(t *testing.T) {
 	for name, p := range map[string]purpose{"raft": {Frames: true}, "calls": {Calls: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -424,16 +423,12 @@ func TestHelloFromBeforeARestartChangesNothing(t *testing.T) {
 				if got := clientAddressAt(t, c.nodes[leader], follower); got != "new:7001" {
 					t.Errorf("the leader says that %s serves clients at %q", follower, got)
 				}
-				share := &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Weight: 1, Limit: 2}
-				if _, err := c.nodes[leader].Client().Acquire(t.Context(), share); err != nil {
-					t.Errorf("all members are upgraded: %v", err)
-				}
 			})
 		})
 	}
 }
 
-// outdatedHello is a member's hello as the oldest build says it, with another client address.
+// outdatedHello is a member's hello with another client address.
 func (c *trio) outdatedHello(name string, p purpose) []byte {
 	c.t.Helper()
 	said, _ := c.wires[name].hellos.Load(p)
@@ -441,7 +436,7 @@ func (c *trio) outdatedHello(name string, p purpose) []byte {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	hello.Entries, hello.ClientAddress = int(command.OldestFormat), "old:7001"
+	hello.ClientAddress = "old:7001"
 	b, err := hello.Encode()
 	if err != nil {
 		c.t.Fatal(err)

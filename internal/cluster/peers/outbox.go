@@ -33,7 +33,6 @@ type outbox struct {
 	peers *Peers
 	why   startup.Purpose // SendsRaft, or SendsCalls
 	calls *outbox         // the other one, which runs while this one's stream is up; nil in that itself
-	peer  startup.Hello   // as it answered; belongs to run
 	wake  chan struct{}   // room for one token; never closed
 
 	inbound inbound       // the streams from the same peer; unused in the outbox for calls
@@ -279,7 +278,6 @@ func (o *outbox) connect(ctx context.Context) (Stream, error) {
 		return nil, err
 	}
 	o.peers.met(&answer)
-	o.peer = answer
 	return stream, nil
 }
 
@@ -354,10 +352,9 @@ func (o *outbox) markUp(end context.CancelFunc) {
 		end()
 	}
 	o.mu.Unlock()
-	reads := o.peer.Newest()
 	o.peers.loop.DoInOrder(func(r *replica.Replica) { // after the end of the stream before
 		if !o.hasSuccessor() {
-			r.OutboundUp(o.id, replica.Cargo{Raft: raft, Calls: calls}, reads)
+			r.OutboundUp(o.id, replica.Cargo{Raft: raft, Calls: calls})
 		}
 	})
 }
@@ -393,7 +390,6 @@ func (o *outbox) markDown() {
 // pump sends what gathers until the stream breaks. After each frame of the backlog, the
 // queue comes first again.
 func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
-	reads := min(o.peer.Newest(), o.peers.cfg.Boot.Newest)
 	var backlog frame.Frame
 	for {
 		select {
@@ -419,7 +415,7 @@ func (o *outbox) pump(stream Stream, gone <-chan struct{}) error {
 		}
 		for left := queue; !left.Empty(); {
 			f := left.Cut(maxFrameFill)
-			b, err := f.Encode(reads)
+			b, err := f.Encode()
 			if err == nil {
 				err = stream.Send(b)
 			}

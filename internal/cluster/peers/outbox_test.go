@@ -105,7 +105,7 @@ func TestAnswersOvertakeThoseThatYield(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const grants, renewal = 1000, 5000
 		o := newOutbox(startMember(t, storage.NewMemoryStorage(), nil).peers, "n2", 2).calls
-		o.mu.up, o.peer.Entries = true, 255
+		o.mu.up = true
 		grant := frame.Forward{Kind: frame.Result, ID: 1, Yields: true}
 		grant.Result.Lock.Metadata = command.Metadata{{Key: "k", Value: strings.Repeat("v", 10_000)}}
 		o.forward(slices.Repeat([]frame.Forward{grant}, grants))
@@ -117,7 +117,7 @@ func TestAnswersOvertakeThoseThatYield(t *testing.T) {
 		o.closeAfterFlush()
 		var ids []uint64
 		for len(ids) < grants+1 {
-			f, err := frame.Decode(<-link.frames, command.NewestFormat)
+			f, err := frame.Decode(<-link.frames)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -146,7 +146,7 @@ func TestAppendThatIsQueuedAgainIsSentOnce(t *testing.T) {
 		link, gone := &slowStream{frames: make(chan []byte)}, make(chan struct{})
 		defer close(gone)
 		go func() { _ = o.pump(link, gone) }() // it ends as it is made to
-		f, err := frame.Decode(<-link.frames, command.NewestFormat)
+		f, err := frame.Decode(<-link.frames)
 		want := slices.Concat([]*raftpb.Message{first, beat, beat}, others)
 		if err != nil || !slices.EqualFunc(f.Messages, want, func(a, b *raftpb.Message) bool { return proto.Equal(a, b) }) {
 			t.Errorf("sent %v, %v, want %v", f.Messages, err, want)
@@ -223,7 +223,7 @@ func TestStreamThatComesBackWhileTheLoopIsBusy(t *testing.T) {
 		const peer = 2
 		m, busy := startMember(t, storage.NewMemoryStorage(), nil), make(chan struct{})
 		m.loop.Do(func(r *replica.Replica) {
-			r.InboundUp(peer, 1, replica.Cargo{Raft: true}, command.NewestFormat)
+			r.InboundUp(peer, 1, replica.Cargo{Raft: true})
 			<-busy
 		})
 		synctest.Wait()
@@ -273,7 +273,7 @@ type voting struct {
 }
 
 func (s voting) Send(b []byte) error {
-	f, _ := frame.Decode(b, command.NewestFormat) // a hello has no messages
+	f, _ := frame.Decode(b) // a hello has no messages
 	if slices.ContainsFunc(f.Messages, func(m *raftpb.Message) bool { return m.GetType() == raftpb.MsgVoteResp }) {
 		s.got.Store(true)
 	}
@@ -363,7 +363,7 @@ func TestOutboxOfAnEarlierAdmissionEndsLate(t *testing.T) {
 		for _, c := range []membership.Change{{Kind: membership.Bind, Node: node}, {Kind: membership.Replace}, {Kind: membership.Bind, Node: node}} {
 			m.changeN2(t, c)
 		}
-		m.loop.Do(func(r *replica.Replica) { r.InboundUp(node, 1, replica.Cargo{Raft: true}, command.NewestFormat) })
+		m.loop.Do(func(r *replica.Replica) { r.InboundUp(node, 1, replica.Cargo{Raft: true}) })
 		connected := func() bool {
 			synctest.Wait()
 			up, _ := loop.LookInOrder(m.loop, func(r *replica.Replica) bool { return r.Connected(node) })

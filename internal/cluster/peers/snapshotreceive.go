@@ -151,7 +151,7 @@ func (p *Peers) checkOffer(m *raftpb.Message) error {
 
 func (p *Peers) receiveState(s *snapshotReceiver, meta *raftpb.SnapshotMetadata) (*fsm.Loaded, error) {
 	begun := p.life.Clock.Now()
-	fits := func(state *fsm.Loaded) error { return state.Fits(p.bootstrap.Identity().ClusterID, p.cfg.Boot.Newest) }
+	fits := func(state *fsm.Loaded) error { return state.Fits(p.bootstrap.Identity().ClusterID) }
 	state, err := fsm.Receive(p.life.Ctx, p.cfg.Boot.Storage, meta, p.cfg.Boot.NewTable(), s.chunk, fits)
 	p.cfg.Recorder.SnapshotReceived(err)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -43,12 +44,12 @@ type Bootstrap struct {
 	mu struct {
 		sync.Mutex
 		identity storage.Identity
-		roster   *membership.Roster   // who belongs to the cluster by now; nil before the member runs
-		told     map[string]string    // peer addresses, as other members have told them
-		said     map[uint64]string    // by node: the peer address that a member has told of itself
-		heard    map[string]lastHello // by the name of an initial member
-		servedIn uint64               // the cluster id with which a started peer has dialed, see NoteStarted
-		obstacle string               // see Obstacle
+		roster   *membership.Roster // who belongs to the cluster by now; nil before the member runs
+		told     map[string]string  // peer addresses, as other members have told them
+		said     map[uint64]string  // by node: the peer address that a member has told of itself
+		empty    map[string]bool    // by name: the initial member had no cluster in its last hello
+		servedIn uint64             // the cluster id with which a started peer has dialed, see NoteStarted
+		obstacle string             // see Obstacle
 	}
 }
 
@@ -60,7 +61,7 @@ func New(cfg *Config, id storage.Identity) *Bootstrap {
 	a := &Bootstrap{
 		clock: cfg.Clock, storage: cfg.Storage, joinOnly: cfg.JoinOnly,
 		hello: Hello{
-			Protocol: frame.Protocol, Entries: int(cfg.Newest),
+			Protocol: frame.Protocol, Entries: int(command.NewestFormat),
 			Initial: membership.Names(cfg.InitialCluster), ClientAddress: cfg.ClientAddress,
 		},
 	}
@@ -497,7 +498,7 @@ func (a *Bootstrap) conclude(mine storage.Identity, met map[string]Hello, missin
 
 func (a *Bootstrap) save(id storage.Identity, save func(storage.Identity) error) error {
 	if id.Started {
-		id.Forgotten = nil // it stays in this cluster for good, and older builds refuse the field
+		id.Forgotten = nil // it stays in this cluster for good
 	}
 	if err := save(id); err != nil {
 		return fmt.Errorf("record the members: %w", err)

@@ -631,7 +631,7 @@ func TestJoin(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(*found.Identity, want) || found.Snapshot.GetIndex() != 0 {
 		t.Errorf("the disk has %+v, %v", found, err)
 	}
-	known, err := recall(&Config{Newest: command.NewestFormat}, found)
+	known, err := recall(&Config{}, found)
 	if err != nil || known.now != nil || known.Members.Index != 42 || known.Members.Voters() != 0 {
 		t.Errorf("recalls %+v, %v", known, err)
 	}
@@ -729,7 +729,7 @@ func TestNews(t *testing.T) {
 		}
 	}
 	fresh := func() *Bootstrap {
-		a := New(&Config{InitialCluster: map[string]string{"a": "", "b": "", "c": ""}, Newest: command.NewestFormat}, self)
+		a := New(&Config{InitialCluster: map[string]string{"a": "", "b": "", "c": ""}}, self)
 		a.SetMembers(&membership.Roster{Index: 5, Members: rosterOf(&self).Members})
 		return a
 	}
@@ -778,14 +778,14 @@ func TestNews(t *testing.T) {
 			t.Errorf("%s: %+v", name, told)
 		}
 	}
-	asleep := New(&Config{InitialCluster: map[string]string{"a": ""}, Newest: command.NewestFormat}, self)
+	asleep := New(&Config{InitialCluster: map[string]string{"a": ""}}, self)
 	if asleep.NewerMembers(newer()) != nil {
 		t.Error("a member that does not know its own log yet listens to others")
 	}
 }
 
 func setDefaultsOf(cfg *Config) {
-	cfg.ClusterName, cfg.Newest = cmp.Or(cfg.ClusterName, "raftlock"), command.NewestFormat
+	cfg.ClusterName = cmp.Or(cfg.ClusterName, "raftlock")
 }
 
 // The incarnations that the others say become their ids in raft, for good.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/model/codec"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -29,7 +28,6 @@ type Config struct {
 	Storage        storage.Storage
 
 	Clock    clock.Clock
-	Newest   command.Format     // the newest that this build reads and writes
 	NewTable func() fsm.Machine // makes an empty lock table
 	// JoinOnly: the member never forms a cluster, and InitialCluster need not fit the members.
 	JoinOnly bool
@@ -135,7 +133,7 @@ func recall(cfg *Config, found storage.Recovered) (Recovered, error) {
 	case index > snapshot.FirstIndex:
 		state, err := fsm.Load(cfg.Storage, index, cfg.NewTable())
 		if err == nil {
-			err = state.Fits(found.Identity.ClusterID, cfg.Newest)
+			err = state.Fits(found.Identity.ClusterID)
 		}
 		if errors.Is(err, codec.ErrMalformed) {
 			err = fmt.Errorf("%w: %w", storage.ErrCorrupt, err)

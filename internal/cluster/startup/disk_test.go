@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
 	"github.com/raftlock/raftlock/storage"
@@ -33,7 +32,7 @@ func TestStartsWithTheNamesBeforeAndAfterTheLastChange(t *testing.T) {
 			Type: raftpb.EntryConfChangeV2.Enum(), Term: new(uint64(2)), Index: new(uint64(snapshot.FirstIndex + 1 + i)), Data: data,
 		})
 	}
-	known, err := recall(&Config{Newest: command.NewestFormat}, found)
+	known, err := recall(&Config{}, found)
 	if err != nil {
 		t.Fatal(err)
 	}

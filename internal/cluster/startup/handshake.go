@@ -9,7 +9,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -21,7 +20,8 @@ import (
 // not yet a cluster agree on one through nothing but hellos (see Bootstrap).
 type Hello struct {
 	// Protocol is frame.Protocol of its build. Entries is the newest format of log entries,
-	// and of the commands and results in frames, that it reads.
+	// and of the commands and results in frames, that it reads. This build only announces it:
+	// all peers of its protocol read what it writes.
 	Protocol int `json:"protocol"`
 	Entries  int `json:"entries"`
 
@@ -390,9 +390,6 @@ const (
 // CarriesData reports whether more comes on the stream than hellos: both sides must be
 // members of a cluster then.
 func (h *Hello) CarriesData() bool { return h.Frames || h.Calls || h.Snapshot }
-
-// Newest is the newest format that a member reads.
-func (h *Hello) Newest() command.Format { return command.Format(min(h.Entries, 255)) }
 
 // HandshakeTimeout bounds the exchange of hellos at the member that is dialed.
 const HandshakeTimeout = 5 * time.Second

@@ -18,9 +18,6 @@ func TestBuildsThatMeet(t *testing.T) {
 	if err := mine.verify(&theirs); err != nil {
 		t.Errorf("a newer build: %v", err)
 	}
-	if theirs.Newest() != command.NewestFormat+1 || (&Hello{Entries: 1 << 20}).Newest() != 255 {
-		t.Error("what a hello announces is misread")
-	}
 	for _, old := range []func(*Hello){
 		func(h *Hello) { h.Protocol = frame.Protocol - 1 },
 		func(h *Hello) { h.Protocol = frame.Protocol + 1 },

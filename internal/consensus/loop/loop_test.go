@@ -111,7 +111,7 @@ func TestEndInterruptsALongReplay(t *testing.T) {
 		large := acquire().Cmd
 		large.Metadata = command.Metadata{{Key: "filler", Value: strings.Repeat("x", 4<<10)}}
 		entry := command.Entry{Format: command.NewestFormat, Commands: slices.Repeat([]command.Command{large}, 700)}
-		data := entry.Format.AppendEntry(nil, &entry) // raft hands out one of these at a time
+		data := command.AppendEntry(nil, &entry) // raft hands out one of these at a time
 		table, applied := &slowTable{Machine: raftlock.NewStateMachine()}, 0
 		table.takeLong = func() {
 			applied++
@@ -214,7 +214,7 @@ func TestForwardedRenewalCountsFromItsArrival(t *testing.T) {
 		l, answers := runLeader(t)
 		l.DoInOrder(func(r *replica.Replica) {
 			r.LearnMembers(&membership.Roster{Index: 9, Members: []membership.Member{{Name: "n1", Node: 1}, {Name: "n2", Node: 2}}})
-			r.InboundUp(2, 1, replica.Cargo{Calls: true}, command.NewestFormat)
+			r.InboundUp(2, 1, replica.Cargo{Calls: true})
 		})
 		forward := func(cmd command.Command) command.Result {
 			l.Receive(&loop.Stream{Peer: 2, Session: 1}, frame.Frame{Forwards: []frame.Forward{{Kind: frame.Call, ID: 1, Cmd: cmd}}}, 1)
@@ -272,7 +272,7 @@ func newMember(t *testing.T, self uint64, voters []uint64, table fsm.Machine, li
 		ended := make(chan error)
 		go func() {
 			ended <- l.Run(replica.Config{
-				Self: self, Log: log, Table: table, Logger: life.Logger, Newest: command.NewestFormat, Roster: roster,
+				Self: self, Log: log, Table: table, Logger: life.Logger, Roster: roster,
 				Tick: tick, ElectionTicks: int(electionTimeout / tick), RequestTimeout: time.Minute,
 				Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 20), KeepLog: replica.FixedLog(1 << 20)},
 				Limits:     &replica.Limits{MinTTL: time.Second, MaxTTL: time.Hour, Locks: 10, Bytes: 1 << 20, Pending: 10},

@@ -90,7 +90,7 @@ func (r *Replica) proposeBatch() {
 	b, late := r.proposals.fill(r.moment, &r.clock, r.cfg.Limits)
 	r.abandon(late...)
 	r.leader.label(b)
-	b.term, b.entry.Format, b.entry.Wall = r.term, r.formats.writes, r.now.UnixMicro()
+	b.term, b.entry.Format, b.entry.Wall = r.term, command.NewestFormat, r.now.UnixMicro()
 	if b.entry.First {
 		b.entry.Floor = r.tokenFloor(floorByClock(b.entry.Wall, r.lastWall, r.table.LastToken()))
 	}
@@ -147,7 +147,7 @@ func (r *Replica) applyEntry(e *raftpb.Entry) error {
 		r.applyBatch(b)
 		return nil
 	}
-	if err := r.formats.own.DecodeEntryInto(e.GetData(), &r.decoded); err != nil {
+	if err := command.DecodeEntryInto(e.GetData(), &r.decoded); err != nil {
 		return err
 	}
 	out := r.table.ApplyEach(&r.decoded, nil)

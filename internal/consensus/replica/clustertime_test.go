@@ -150,7 +150,7 @@ func (n *testNode) firstOfTerm() (command.Entry, bool) {
 	entries, _ := n.log.Entries(snapshot.FirstIndex+1, last+1, 1<<30)
 	for _, e := range entries {
 		if e.GetTerm() == n.r.term && len(e.GetData()) > 0 {
-			ent, err := command.NewestFormat.DecodeEntry(e.GetData())
+			ent, err := command.DecodeEntry(e.GetData())
 			return ent, err == nil
 		}
 	}
@@ -273,7 +273,7 @@ func TestRule5StampsNeverFallWithinTheLog(t *testing.T) {
 		if len(e.GetData()) == 0 {
 			continue
 		}
-		ent, err := command.NewestFormat.DecodeEntry(e.GetData())
+		ent, err := command.DecodeEntry(e.GetData())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -347,7 +347,7 @@ func TestRule7StampWhenAPeerComesUpAndBeforeAHandOver(t *testing.T) {
 	l.acquire(n, "a", "me", 30*time.Second)
 	l.pass(20 * time.Second)
 	applied := n.r.applied
-	n.r.OutboundUp(2, Cargo{Raft: true}, command.NewestFormat)
+	n.r.OutboundUp(2, Cargo{Raft: true})
 	l.settle()
 	if n.r.applied != applied+1 {
 		t.Errorf("a peer's stream came up: %d entries, want one", n.r.applied-applied)
@@ -390,7 +390,7 @@ func TestRule7MemberThatReturnsWithANewStreamCatchesUpWithTime(t *testing.T) {
 		back.cut = true
 		l.pass(5 * time.Second)
 		back.cut = false
-		old.r.InboundUp(back.id, 2, carries, back.newest())
+		old.r.InboundUp(back.id, 2, carries)
 		l.pass(time.Second)
 		old.cut = true
 		l.elect(back)
@@ -423,8 +423,8 @@ func TestRule7MemberJustStartedCatchesUpWithTime(t *testing.T) {
 	l.elect(n)
 	l.acquire(n, "a", "me", 30*time.Second)
 	l.pass(20 * time.Second)
-	l.boot(l.nodes[1])                                         // its anchor is as old as the last entry, its count began now
-	n.r.OutboundUp(2, Cargo{Raft: true}, command.NewestFormat) // the leader's stream to it comes up again
+	l.boot(l.nodes[1])                   // its anchor is as old as the last entry, its count began now
+	n.r.OutboundUp(2, Cargo{Raft: true}) // the leader's stream to it comes up again
 	l.settle()
 	l.pass(2 * time.Second)
 	l.nodes[2].cut = true // only the restarted one can follow

@@ -63,7 +63,6 @@ func (r *Replica) becomeLeader(term uint64) {
 	if !r.leads() || term != r.term || r.leader.stage != leaderNone {
 		return
 	}
-	r.agreeOnFormat() // no tick may have come since the start, and an older format has fewer limits
 	r.proposals.last = r.clock.rebase()
 	r.leader.begin(true)
 }

@@ -48,7 +48,6 @@ type testNode struct {
 	id      uint64
 	r       *Replica
 	log     *raft.MemoryStorage
-	build   command.Format // what it reads and writes at most; 0 is NewestFormat
 	limits  Limits
 	inbox   []*raftpb.Message
 	calls   []testForward
@@ -75,17 +74,13 @@ type testForward struct {
 }
 
 func newHarness(t *testing.T, size int) *harness {
-	return newHarnessOfBuild(t, size, command.NewestFormat)
-}
-
-func newHarnessOfBuild(t *testing.T, size int, build command.Format) *harness {
 	l := &harness{t: t, now: time.Unix(1_000_000, 0)}
 	voters := make([]uint64, size)
 	for i := range voters {
 		voters[i] = uint64(i + 1)
 	}
 	for _, id := range voters {
-		l.nodes = append(l.nodes, &testNode{id: id, log: testLog(voters), build: build})
+		l.nodes = append(l.nodes, &testNode{id: id, log: testLog(voters)})
 	}
 	// The first one last: it campaigns as soon as it starts, and is heard.
 	for _, n := range slices.Backward(l.nodes) {
@@ -119,7 +114,7 @@ func (l *harness) boot(n *testNode) {
 	r, err := New(Config{
 		Self: n.id, Smallest: n.id == 1, Log: n.log, Table: NewTable(), Seed: 1000*n.id + n.life<<32, Compaction: testCompaction,
 		ElectionTicks: testElectionTicks, Tick: testTick, RequestTimeout: 30 * time.Second,
-		Limits: &n.limits, Logger: slog.New(slog.DiscardHandler), Newest: n.newest(),
+		Limits: &n.limits, Logger: slog.New(slog.DiscardHandler),
 		Roster: n.roster(),
 	})
 	if err != nil {
@@ -130,11 +125,8 @@ func (l *harness) boot(n *testNode) {
 	r.Begin(l.clockOf(n))
 	for _, other := range l.nodes {
 		if other != n {
-			r.OutboundUp(other.id, Cargo{Raft: true, Calls: true}, other.newest())
-			r.InboundUp(other.id, 1, Cargo{Raft: true, Calls: true}, other.newest())
-			if other.r != nil {
-				other.r.peerReads(n.id, n.newest())
-			}
+			r.OutboundUp(other.id, Cargo{Raft: true, Calls: true})
+			r.InboundUp(other.id, 1, Cargo{Raft: true, Calls: true})
 		}
 	}
 	l.settle()
@@ -148,13 +140,6 @@ func (n *testNode) roster() *membership.Roster {
 		t.Members = append(t.Members, membership.Member{Name: fmt.Sprintf("n%d", id), Since: snapshot.FirstIndex, Node: id, Incarnation: id, Voter: true})
 	}
 	return t
-}
-
-func (n *testNode) newest() command.Format {
-	if n.build == 0 {
-		return command.NewestFormat
-	}
-	return n.build
 }
 
 // turn lets a node take what has arrived and work.

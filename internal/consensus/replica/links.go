@@ -4,8 +4,6 @@ import (
 	"cmp"
 
 	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // links is what a replica knows about the streams to and from its peers. Each member
@@ -58,9 +56,8 @@ func (l *links) reaches(peer uint64, tick int) bool { return l.connected(peer) &
 // Cargo is what a stream carries.
 type Cargo struct{ Raft, Calls bool }
 
-// OutboundUp takes the news that a stream to a peer is up. The peer reads formats up to reads.
-func (r *Replica) OutboundUp(peer uint64, carries Cargo, reads command.Format) {
-	r.peerReads(peer, reads)
+// OutboundUp takes the news that a stream to a peer is up.
+func (r *Replica) OutboundUp(peer uint64, carries Cargo) {
 	if carries.Raft {
 		r.links.raft[peer] = link{true, r.links.raft[peer].in}
 		r.leader.wantStamp() // the peer's cluster time may be behind
@@ -88,13 +85,7 @@ func (r *Replica) OutboundDown(peer uint64, carries Cargo) {
 
 // InboundUp takes the news that a peer has opened a stream. Later streams have greater
 // session numbers. The news of an older stream may come after that of a newer one.
-// It may be from before a restart of the peer, with another build.
-func (r *Replica) InboundUp(peer, session uint64, carries Cargo, reads command.Format) {
-	newestForRaft := carries.Raft && session > r.links.raft[peer].in
-	newestForCalls := carries.Calls && session > r.links.calls[peer].in
-	if newestForRaft || newestForCalls {
-		r.peerReads(peer, reads)
-	}
+func (r *Replica) InboundUp(peer, session uint64, carries Cargo) {
 	if old := r.links.raft[peer]; carries.Raft {
 		r.links.raft[peer] = link{old.out, max(old.in, session)}
 		r.hearFrom(peer)

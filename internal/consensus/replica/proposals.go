@@ -228,7 +228,7 @@ func (b *batch) add(c *Call, limits *Limits) int {
 
 // encode returns the bytes of a batch in an array of their own: raft keeps them.
 func (p *proposals) encode(b *batch) []byte {
-	p.data = b.entry.Format.AppendEntry(p.data[:0], &b.entry)
+	p.data = command.AppendEntry(p.data[:0], &b.entry)
 	return append([]byte(nil), p.data...)
 }
 

@@ -227,7 +227,7 @@ func TestBatchesAreBounded(t *testing.T) {
 			})
 		}
 		b, _ := n.r.proposals.fill(n.r.moment, &n.r.clock, &n.limits)
-		calls, bytes = len(b.calls), len(n.r.formats.writes.AppendEntry(nil, &b.entry))
+		calls, bytes = len(b.calls), len(command.AppendEntry(nil, &b.entry))
 		n.r.dispatch(n.r.proposals.putBack(b))
 		l.pass(testTick)
 		if left := n.r.proposals.waiting(); left != 0 {

@@ -106,9 +106,9 @@ func repeatPlain(l *harness, try command.Command, between func()) *Call {
 	if rep, _ := repliedTo(c); rep.Failure != failure.LeaderLost {
 		l.t.Fatalf("the first attempt gets %+v", rep)
 	}
-	follower.r.OutboundUp(leader.id, Cargo{Calls: true}, command.NewestFormat)
+	follower.r.OutboundUp(leader.id, Cargo{Calls: true})
 	follower.session = 2
-	leader.r.InboundUp(follower.id, follower.session, Cargo{Calls: true}, command.NewestFormat)
+	leader.r.InboundUp(follower.id, follower.session, Cargo{Calls: true})
 	between()
 	try.Attempt++
 	c = l.submit(follower, try)

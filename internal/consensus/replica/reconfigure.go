@@ -228,7 +228,6 @@ func (r *Replica) applyChange(e *raftpb.Entry, asker *Call) error {
 	if c.Node == r.cfg.Self && r.KnownMembers().ByNode(c.Node) == nil { // a newcomer may have taken its place again since
 		return r.removed(c.Kind == membership.Replace)
 	}
-	r.agreeOnFormat()
 	return nil
 }
 
@@ -254,7 +253,6 @@ func (r *Replica) forgetFormerMembers() {
 	keepMembers(r.links.heard, members)
 	keepMembers(r.snapshots.failures, members)
 	keepMembers(r.snapshots.unreadable, members)
-	keepMembers(r.formats.announced, members)
 	keepMembers(r.notices.peers, members)
 }
 

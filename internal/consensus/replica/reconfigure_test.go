@@ -323,10 +323,9 @@ func TestRemovedMemberLeavesNoEntries(t *testing.T) {
 	}
 	r.OutboundDown(gone.id, Cargo{Raft: true, Calls: true})
 	r.InboundDown(gone.id, r.links.calls[gone.id].in)
-	r.peerReads(gone.id, r.formats.own) // its answer to a hello comes late, too
 	r.Tick(0, 0)
-	if _, kept := r.formats.announced[gone.id]; kept || len(r.links.heard) != 1 {
-		t.Errorf("formats %v, last heard %v; want nothing of n3", r.formats.announced, r.links.heard)
+	if len(r.links.heard) != 1 {
+		t.Errorf("last heard %v; want nothing of n3", r.links.heard)
 	}
 	if len(r.links.raft) != 1 || len(r.links.calls) != 1 || len(r.waiters.ofMember) != 0 {
 		t.Errorf("raft streams %v, call streams %v, calls %v; want only the streams of n2", r.links.raft, r.links.calls, r.waiters.ofMember)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"sync"
 	"time"
 
@@ -34,19 +33,15 @@ type Config struct {
 	// Known is the newest members that the storage knows; may be nil. The log may begin earlier,
 	// and have a replacement from before this member's last admission. That does not end it.
 	Known *membership.Roster
-	// Met is what the members read that were met before raft runs, by node. Without it, one
-	// that crashes at the end of the first start would keep the log in the oldest format.
-	Met map[uint64]command.Format
 
 	Tick           time.Duration
 	ElectionTicks  int
 	RequestTimeout time.Duration
 	Limits         *Limits
 	Compaction     Compaction
-	FreeBytes      func() int64   // on the disk, as measured last; negative if unknown. It may be nil, and must not block.
-	BatchCommands  int            // the most in one entry; 0 means 1024. A simulation has too few callers to fill that.
-	Newest         command.Format // the newest that this build reads and writes
-	Seed           uint64         // where the numbers of forwarded calls begin; random
+	FreeBytes      func() int64 // on the disk, as measured last; negative if unknown. It may be nil, and must not block.
+	BatchCommands  int          // the most in one entry; 0 means 1024. A simulation has too few callers to fill that.
+	Seed           uint64       // where the numbers of forwarded calls begin; random
 	Logger         *slog.Logger
 	Watchers       Watchers          // may be nil
 	Recorder       *observe.Recorder // may be nil
@@ -131,7 +126,6 @@ type Replica struct {
 	links     links
 	snapshots snapshots
 	disk      diskWatch
-	formats   formats
 	notices   commitNotices
 	stats     stats
 	pulse     pulse
@@ -175,12 +169,10 @@ func New(cfg Config) (*Replica, error) {
 		links:     newLinks(cfg.ElectionTicks),
 		snapshots: newSnapshots(cfg.Compaction),
 		disk:      diskWatch{electionTicks: cfg.ElectionTicks},
-		formats:   newFormats(cfg.Newest),
 		notices:   newCommitNotices(),
 		slowness:  slowness{peers: map[uint64]reportedDelay{}},
 	}
 	r.cfg.Table, r.cfg.State = nil, nil // a table that is replaced must not stay in memory
-	maps.Copy(r.formats.announced, cfg.Met)
 	if cfg.State != nil {
 		r.restore(cfg.State)
 	}
@@ -255,7 +247,6 @@ func (r *Replica) Tick(given, done uint64) {
 	r.watchLog()
 	r.proposals.refused = false
 	r.watchDisk(given, done)
-	r.agreeOnFormat()
 	if r.leads() || r.countsTowardsElection() {
 		r.raw.Tick()
 	}

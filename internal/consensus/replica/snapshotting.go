@@ -256,5 +256,4 @@ func (r *Replica) restore(s *fsm.Loaded) {
 	if w := r.cfg.Watchers; w != nil {
 		w.Reset(r.table.Revision())
 	}
-	r.agreeOnFormat()
 }

@@ -20,7 +20,7 @@ import (
 func voteFor(t *testing.T, disk *storage.MemoryStorage, candidate, term uint64) (granted bool) {
 	t.Helper()
 	start, known, err := startup.Open(&startup.Config{
-		Name: "n1", ClusterName: "c", InitialCluster: map[string]string{"n1": "a", "n2": "b", "n3": "c"}, Storage: disk, Newest: command.NewestFormat,
+		Name: "n1", ClusterName: "c", InitialCluster: map[string]string{"n1": "a", "n2": "b", "n3": "c"}, Storage: disk,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func voteFor(t *testing.T, disk *storage.MemoryStorage, candidate, term uint64) 
 	r, err := New(Config{
 		Self: id.NodeID(), Cluster: id.ClusterID, Log: log, Table: NewTable(), State: known.State, Compaction: testCompaction,
 		ElectionTicks: testElectionTicks, Tick: testTick, RequestTimeout: time.Second,
-		Limits: &limits, Logger: slog.New(slog.DiscardHandler), Newest: command.NewestFormat, Roster: known.Members,
+		Limits: &limits, Logger: slog.New(slog.DiscardHandler), Roster: known.Members,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -290,7 +290,7 @@ func TestNewVoterTakesNoPreVoteForASignOfItsLeader(t *testing.T) {
 	l.pass(testElection / 2)
 	unaware.refuses = 0
 	l.loseWrites(old)
-	unaware.r.InboundUp(old.id, 2, Cargo{Raft: true}, old.newest())
+	unaware.r.InboundUp(old.id, 2, Cargo{Raft: true})
 	if unaware.r.lead != old.id || unaware.r.roster.Find("n3").Voter || !old.r.roster.Find("n3").Voter {
 		t.Fatal("the new voter does not believe in the old leader, or both know the same")
 	}

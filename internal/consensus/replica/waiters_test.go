@@ -239,13 +239,13 @@ func TestWaitOfALostMemberIsDetached(t *testing.T) {
 func TestWaitOfAnOlderStreamIsDetached(t *testing.T) {
 	l, n, from, detached := waitOfAGuest(t)
 	n.r.Begin(l.now)
-	n.r.InboundUp(from, 1, Cargo{Calls: true}, command.NewestFormat)
+	n.r.InboundUp(from, 1, Cargo{Calls: true})
 	l.settle()
 	if len(n.r.waiters.forwarded) != 1 || detached() {
 		t.Error("the same stream takes it away")
 	}
 	n.r.Begin(l.now)
-	n.r.InboundUp(from, 2, Cargo{Calls: true}, command.NewestFormat)
+	n.r.InboundUp(from, 2, Cargo{Calls: true})
 	l.settle()
 	if len(n.r.waiters.forwarded) != 0 || !detached() {
 		t.Errorf("%d calls of others wait, detached: %t", len(n.r.waiters.forwarded), detached())
@@ -256,7 +256,7 @@ func TestWaitOfAnOlderStreamIsDetached(t *testing.T) {
 func TestOlderStreamDetachesNoWait(t *testing.T) {
 	l, n, from, detached := waitOfAGuest(t)
 	n.r.Begin(l.now)
-	n.r.InboundUp(from, 0, Cargo{Calls: true}, command.NewestFormat)
+	n.r.InboundUp(from, 0, Cargo{Calls: true})
 	l.settle()
 	if len(n.r.waiters.forwarded) != 1 || detached() || !n.r.links.takesCalls(from) {
 		t.Errorf("%d calls of others wait, detached: %t", len(n.r.waiters.forwarded), detached())

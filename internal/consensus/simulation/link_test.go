@@ -14,7 +14,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -37,7 +36,6 @@ type simLink struct {
 	parted   bool
 	peer     *simMember // at the other end of the stream
 	session  uint64
-	reads    command.Format
 	pause    time.Duration
 	refused  error         // why the last one was not opened
 	queue    frame.Frame   // while it is greeting
@@ -111,7 +109,7 @@ func (l *simLink) greet() error {
 	if b == nil || !b.alive || b.stopped || l.s.faults.cut(a, b) || l.s.faults.cut(b, a) {
 		return errors.New("nobody answers")
 	}
-	theirs, err := a.meets(b, l.why)
+	_, err := a.meets(b, l.why)
 	if err != nil {
 		return err
 	}
@@ -121,13 +119,13 @@ func (l *simLink) greet() error {
 	b.sessions++
 	session := b.sessions
 	b.inOrder(func(r *replica.Replica) error {
-		r.InboundUp(a.node, session, l.cargo(), a.cfg.Newest)
+		r.InboundUp(a.node, session, l.cargo())
 		return nil
 	})
 	l.sent = 0
-	l.up, l.greeting, l.session, l.peer, l.reads = true, false, session, b, min(theirs.Newest(), a.cfg.Newest)
+	l.up, l.greeting, l.session, l.peer = true, false, session, b
 	a.inOrder(func(r *replica.Replica) error {
-		r.OutboundUp(l.to, l.cargo(), l.reads)
+		r.OutboundUp(l.to, l.cargo())
 		return nil
 	})
 	queue := l.queue
@@ -195,7 +193,7 @@ func (l *simLink) send(messages []*raftpb.Message, forwards []frame.Forward) {
 }
 
 func (l *simLink) transmit(f frame.Frame) {
-	b, err := f.Encode(l.reads)
+	b, err := f.Encode()
 	if err != nil {
 		l.s.fail("encode: %w", err)
 		return
@@ -230,7 +228,7 @@ func (l *simLink) pump() {
 
 func (l *simLink) arrive(b []byte) {
 	a, to, session := l.from.node, l.peer, l.session
-	f, err := frame.Decode(b, to.cfg.Newest)
+	f, err := frame.Decode(b)
 	if err != nil {
 		l.s.fail("frame from %s to %s: %w", l.from.name, to.name, err)
 		return
@@ -441,7 +439,7 @@ func (t *simTransfer) received() {
 		return all, nil
 	}
 	state, err := fsm.Receive(context.Background(), b.disk.hold, meta, raftlock.NewStateMachine(), chunk, func(state *fsm.Loaded) error {
-		return state.Fits(b.bootstrap.Identity().ClusterID, b.cfg.Newest)
+		return state.Fits(b.bootstrap.Identity().ClusterID)
 	})
 	if err != nil {
 		s.fail("snapshot from %s to %s: %w", t.from.name, b.name, err)

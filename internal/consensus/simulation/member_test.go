@@ -14,7 +14,6 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/storage"
@@ -123,7 +122,7 @@ func (m *simMember) empty() {
 func (m *simMember) configure(names []string) {
 	m.cfg = startup.Config{
 		Name: m.name, ClusterName: "raftlock", Storage: m.disk.hold, InitialCluster: map[string]string{},
-		Newest: command.NewestFormat, NewTable: raftlock.NewStateMachine,
+		NewTable: raftlock.NewStateMachine,
 	}
 	for _, name := range names {
 		m.cfg.InitialCluster[name] = name + ":1"
@@ -193,7 +192,7 @@ func (m *simMember) start(id storage.Identity, found *startup.Recovered) {
 		Log: m.log, Table: raftlock.NewStateMachine(), State: found.State, Roster: found.Members,
 		Tick: simTick, ElectionTicks: simElectionTicks, RequestTimeout: 10 * time.Second,
 		Limits: &m.s.shape.limits, Compaction: m.s.shape.snapshots, BatchCommands: m.s.shape.batch,
-		Newest: m.cfg.Newest, Seed: m.s.dice.Uint64() >> 1, Logger: slog.New(slog.DiscardHandler),
+		Seed: m.s.dice.Uint64() >> 1, Logger: slog.New(slog.DiscardHandler),
 		Watchers: &simWatcher{m: m},
 	})
 	if err != nil {

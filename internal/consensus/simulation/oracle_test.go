@@ -217,7 +217,7 @@ func (o *simOracle) first(m *simMember, e *raftpb.Entry) {
 		}
 	case len(e.GetData()) > 0:
 		var decoded command.Entry
-		if err := command.NewestFormat.DecodeEntryInto(e.GetData(), &decoded); err != nil {
+		if err := command.DecodeEntryInto(e.GetData(), &decoded); err != nil {
 			o.s.fail("%s: entry %d: %w", m.name, e.GetIndex(), err)
 			return
 		}

@@ -36,10 +36,10 @@ import (
 // known kind is always accepted and decodes to the same value (an arrival
 // outside of 0…stamp is moved to the nearest end, a negative stamp to 0).
 
-// AppendEntry appends the bytes of an entry to dst.
-func (v Format) AppendEntry(dst []byte, e *Entry) []byte {
+// AppendEntry appends the bytes of an entry to dst. The entry must have no field of a later format than its own.
+func AppendEntry(dst []byte, e *Entry) []byte {
 	stamp := max(e.Stamp, 0)
-	dst = append(dst, byte(v))
+	dst = append(dst, byte(e.Format))
 	dst = codec.PutUint(dst, 1, uint64(stamp))
 	dst = codec.PutUint(dst, 2, uint64(e.Wall))
 	dst = codec.PutBool(dst, 3, e.First)
@@ -50,19 +50,16 @@ func (v Format) AppendEntry(dst []byte, e *Entry) []byte {
 	for i := range e.Commands {
 		var at int
 		dst, at = codec.OpenMessage(dst, 8)
-		dst = v.appendCommandFields(dst, &e.Commands[i], stamp)
+		dst = appendCommandFields(dst, &e.Commands[i], stamp)
 		dst = codec.CloseMessage(dst, at)
 	}
-	if v.Has(BytesLimit) {
-		dst = codec.PutUint(dst, 9, uint64(e.Bounds.Bytes))
-	}
-	return dst
+	return codec.PutUint(dst, 9, uint64(e.Bounds.Bytes))
 }
 
 // DecodeEntry reads what AppendEntry wrote. The entry shares no memory with b.
-func (v Format) DecodeEntry(b []byte) (Entry, error) {
+func DecodeEntry(b []byte) (Entry, error) {
 	var e Entry
-	if err := v.DecodeEntryInto(b, &e); err != nil {
+	if err := DecodeEntryInto(b, &e); err != nil {
 		return Entry{}, err
 	}
 	return e, nil
@@ -70,9 +67,9 @@ func (v Format) DecodeEntry(b []byte) (Entry, error) {
 
 // DecodeEntryInto is DecodeEntry with the array of e's commands used again. After
 // an error e holds nothing of use.
-func (v Format) DecodeEntryInto(b []byte, e *Entry) error {
+func DecodeEntryInto(b []byte, e *Entry) error {
 	*e = Entry{Commands: e.Commands[:0]}
-	f, err := codec.Open(b, uint8(v), "entry", 8)
+	f, err := codec.Open(b, uint8(NewestFormat), "entry", 8)
 	if err != nil {
 		return err
 	}
@@ -116,14 +113,14 @@ func (v Format) DecodeEntryInto(b []byte, e *Entry) error {
 
 // AppendCommand appends the bytes of a command that is not in an entry yet: its
 // arrival is left out.
-func (v Format) AppendCommand(dst []byte, c *Command) []byte {
-	dst = append(dst, byte(v))
-	return v.appendCommandFields(dst, c, 0)
+func AppendCommand(dst []byte, c *Command) []byte {
+	dst = append(dst, byte(NewestFormat))
+	return appendCommandFields(dst, c, 0)
 }
 
 // DecodeCommand reads what AppendCommand wrote.
-func (v Format) DecodeCommand(b []byte) (Command, error) {
-	if _, err := codec.Open(b, uint8(v), "command", 0); err != nil {
+func DecodeCommand(b []byte) (Command, error) {
+	if _, err := codec.Open(b, uint8(NewestFormat), "command", 0); err != nil {
 		return Command{}, err
 	}
 	var c Command
@@ -133,7 +130,7 @@ func (v Format) DecodeCommand(b []byte) (Command, error) {
 	return c, nil
 }
 
-func (v Format) appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
+func appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	dst = codec.PutUint(dst, 1, uint64(c.Kind))
 	dst = codec.PutBool(dst, 2, c.Wait)
 	dst = codec.PutUint(dst, 3, uint64(int64(c.Attempt)))
@@ -147,23 +144,11 @@ func (v Format) appendCommandFields(dst []byte, c *Command, stamp Time) []byte {
 	dst = codec.PutUint(dst, 11, c.Claim)
 	dst = codec.PutUint(dst, 12, uint64(stamp-min(max(c.Arrival, 0), stamp)))
 	dst = c.Metadata.AppendTo(dst, 13)
-	if v.Has(Shares) {
-		dst = c.Share.AppendTo(dst, 14)
-	}
-	dst = v.appendQuota(dst, &c.Quota)
-	if v.Has(Askers) {
-		dst = codec.PutUint(dst, 19, c.Asker)
-	}
-	return dst
-}
-
-func (v Format) appendQuota(dst []byte, q *Quota) []byte {
-	if !v.Has(Quotas) {
-		return dst
-	}
-	dst = codec.PutUint(dst, 16, uint64(q.Locks))
-	dst = codec.PutUint(dst, 17, uint64(q.Waiters))
-	return codec.PutUint(dst, 18, uint64(q.Bytes))
+	dst = c.Share.AppendTo(dst, 14)
+	dst = codec.PutUint(dst, 16, uint64(c.Quota.Locks))
+	dst = codec.PutUint(dst, 17, uint64(c.Quota.Waiters))
+	dst = codec.PutUint(dst, 18, uint64(c.Quota.Bytes))
+	return codec.PutUint(dst, 19, c.Asker)
 }
 
 func (v Format) readQuota(f *codec.Reader, q *Quota) {
@@ -229,8 +214,8 @@ func (v Format) decodeCommandFields(b []byte, stamp Time, names *codec.RecentNam
 }
 
 // AppendResult appends the bytes of a result to dst.
-func (v Format) AppendResult(dst []byte, r *Result) []byte {
-	dst = append(dst, byte(v))
+func AppendResult(dst []byte, r *Result) []byte {
+	dst = append(dst, byte(NewestFormat))
 	dst = codec.PutUint(dst, 1, uint64(int64(r.Code)))
 	dst = codec.PutBool(dst, 2, r.Queued)
 	dst = codec.PutBool(dst, 3, r.Promoted)
@@ -241,9 +226,6 @@ func (v Format) AppendResult(dst []byte, r *Result) []byte {
 	before := len(dst)
 	dst, at := codec.OpenMessage(dst, 8)
 	dst = appendLockFields(dst, &r.Lock)
-	if v.Has(Shares) {
-		dst = codec.PutUint(dst, 10, uint64(r.Lock.Floor))
-	}
 	if len(dst) == at {
 		return dst[:before]
 	}
@@ -252,8 +234,8 @@ func (v Format) AppendResult(dst []byte, r *Result) []byte {
 
 // DecodeResult reads what AppendResult wrote. The result shares no memory with
 // b.
-func (v Format) DecodeResult(b []byte) (Result, error) {
-	f, err := codec.Open(b, uint8(v), "result", 0)
+func DecodeResult(b []byte) (Result, error) {
+	f, err := codec.Open(b, uint8(NewestFormat), "result", 0)
 	if err != nil {
 		return Result{}, err
 	}
@@ -295,7 +277,8 @@ func appendLockFields(dst []byte, l *Lock) []byte {
 	dst = codec.PutUint(dst, 6, uint64(l.Acquired))
 	dst = codec.PutUint(dst, 7, uint64(l.Modified))
 	dst = codec.PutUint(dst, 8, uint64(int64(l.Waiters)))
-	return l.Metadata.AppendTo(dst, 9)
+	dst = l.Metadata.AppendTo(dst, 9)
+	return codec.PutUint(dst, 10, uint64(l.Floor))
 }
 
 func (v Format) decodeLockFields(b []byte, l *Lock) error {

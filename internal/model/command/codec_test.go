@@ -81,19 +81,25 @@ func goldenResults() map[string]Result {
 	}
 }
 
+// inFormat gives the bytes of a command or a result another format byte.
+func inFormat(v Format, b []byte) []byte {
+	b[0] = byte(v)
+	return b
+}
+
 func TestGoldenBytes(t *testing.T) {
 	var entries, commands, results []codectest.Case
 	for name, e := range goldenEntries() {
-		entries = append(entries, codectest.Case{Name: name, Bytes: e.Format.AppendEntry(nil, &e), Want: e, Decode: func(b []byte) (any, error) { return NewestFormat.DecodeEntry(b) }})
+		entries = append(entries, codectest.Case{Name: name, Bytes: AppendEntry(nil, &e), Want: e, Decode: func(b []byte) (any, error) { return DecodeEntry(b) }})
 	}
 	commands = append(commands,
-		codectest.Case{Name: "full", Bytes: OldestFormat.AppendCommand(nil, &fullCommand), Decode: func(b []byte) (any, error) { return NewestFormat.DecodeCommand(b) }, Want: fullCommand},
-		codectest.Case{Name: "least", Bytes: OldestFormat.AppendCommand(nil, &Command{Kind: Cancel}), Decode: func(b []byte) (any, error) { return NewestFormat.DecodeCommand(b) }, Want: Command{Kind: Cancel}})
+		codectest.Case{Name: "full", Bytes: inFormat(OldestFormat, AppendCommand(nil, &fullCommand)), Decode: func(b []byte) (any, error) { return DecodeCommand(b) }, Want: fullCommand},
+		codectest.Case{Name: "least", Bytes: inFormat(OldestFormat, AppendCommand(nil, &Command{Kind: Cancel})), Decode: func(b []byte) (any, error) { return DecodeCommand(b) }, Want: Command{Kind: Cancel}})
 	for name, r := range goldenResults() {
-		results = append(results, codectest.Case{Name: name, Bytes: OldestFormat.AppendResult(nil, &r), Want: r, Decode: func(b []byte) (any, error) { return NewestFormat.DecodeResult(b) }})
+		results = append(results, codectest.Case{Name: name, Bytes: inFormat(OldestFormat, AppendResult(nil, &r)), Want: r, Decode: func(b []byte) (any, error) { return DecodeResult(b) }})
 	}
 	share := Result{Code: pb.ErrorCode_OK, Lock: Lock{ID: "L", Owner: "A", Version: 7, Floor: 5}}
-	results = append(results, codectest.Case{Name: "share", Bytes: Shares.AppendResult(nil, &share), Want: share, Decode: func(b []byte) (any, error) { return NewestFormat.DecodeResult(b) }})
+	results = append(results, codectest.Case{Name: "share", Bytes: inFormat(Shares, AppendResult(nil, &share)), Want: share, Decode: func(b []byte) (any, error) { return DecodeResult(b) }})
 	codectest.CompareGolden(t, "testdata/entries.hex", entries, *rewriteCodec)
 	codectest.CompareGolden(t, "testdata/commands.hex", commands, *rewriteCodec)
 	codectest.CompareGolden(t, "testdata/results.hex", results, *rewriteCodec)
@@ -102,9 +108,9 @@ func TestGoldenBytes(t *testing.T) {
 // What no build writes is malformed; what a newer one may write is unknown, so
 // that a member stops and says why instead of diverging.
 func TestDecodersRefuse(t *testing.T) {
-	entries := func(b []byte) error { _, err := NewestFormat.DecodeEntry(b); return err }
-	commands := func(b []byte) error { _, err := NewestFormat.DecodeCommand(b); return err }
-	results := func(b []byte) error { _, err := NewestFormat.DecodeResult(b); return err }
+	entries := func(b []byte) error { _, err := DecodeEntry(b); return err }
+	commands := func(b []byte) error { _, err := DecodeCommand(b); return err }
+	results := func(b []byte) error { _, err := DecodeResult(b); return err }
 	inCommand := func(b ...byte) []byte { return append([]byte{1, 0x08, 1}, b...) }
 	for _, c := range []struct {
 		name   string
@@ -171,13 +177,13 @@ func TestDecodersRefuse(t *testing.T) {
 // commands; never taken for the whole.
 func TestTruncatedEntry(t *testing.T) {
 	e := goldenEntries()["batch"]
-	whole := e.Format.AppendEntry(nil, &e)
+	whole := AppendEntry(nil, &e)
 	for n := range whole {
-		got, err := NewestFormat.DecodeEntry(whole[:n])
+		got, err := DecodeEntry(whole[:n])
 		if err == nil && len(got.Commands) == len(e.Commands) {
 			t.Errorf("%d of %d bytes pass for the whole", n, len(whole))
 		}
-		if err == nil && !bytes.Equal(got.Format.AppendEntry(nil, &got), whole[:n]) {
+		if err == nil && !bytes.Equal(AppendEntry(nil, &got), whole[:n]) {
 			t.Errorf("%d bytes read as other bytes", n)
 		}
 	}
@@ -189,8 +195,8 @@ func TestArrivalIsClamped(t *testing.T) {
 	for _, c := range []struct{ stamp, arrival, want Time }{
 		{10, 10, 10}, {10, 0, 0}, {10, -5, 0}, {10, 11, 10}, {10, Never, 10}, {-5, 3, 0}, {Never, 7, 7},
 	} {
-		e := Entry{Stamp: c.stamp, Commands: []Command{{Kind: Renew, Arrival: c.arrival}}}
-		got, err := NewestFormat.DecodeEntry(NewestFormat.AppendEntry(nil, &e))
+		e := Entry{Format: NewestFormat, Stamp: c.stamp, Commands: []Command{{Kind: Renew, Arrival: c.arrival}}}
+		got, err := DecodeEntry(AppendEntry(nil, &e))
 		if err != nil || got.Commands[0].Arrival != c.want || got.Stamp != max(c.stamp, 0) {
 			t.Errorf("%+v: stamp %d, arrival %d, %v", c, got.Stamp, got.Commands[0].Arrival, err)
 		}
@@ -201,12 +207,12 @@ func TestArrivalIsClamped(t *testing.T) {
 func TestLongCommands(t *testing.T) {
 	for n := range 300 {
 		e := Entry{Format: NewestFormat, Commands: []Command{{Kind: Release, Lock: strings.Repeat("x", n)}, {Kind: Renew}}}
-		if got, err := NewestFormat.DecodeEntry(NewestFormat.AppendEntry([]byte("kept")[:4], &e)[4:]); err != nil || !reflect.DeepEqual(got, e) {
+		if got, err := DecodeEntry(AppendEntry([]byte("kept")[:4], &e)[4:]); err != nil || !reflect.DeepEqual(got, e) {
 			t.Fatalf("%d: %v", n, err)
 		}
 	}
 	big := Entry{Format: NewestFormat, Commands: []Command{{Kind: Release, Lock: strings.Repeat("x", 70_000)}}}
-	if got, err := NewestFormat.DecodeEntry(NewestFormat.AppendEntry(nil, &big)); err != nil || !reflect.DeepEqual(got, big) {
+	if got, err := DecodeEntry(AppendEntry(nil, &big)); err != nil || !reflect.DeepEqual(got, big) {
 		t.Fatal(err)
 	}
 }
@@ -220,8 +226,8 @@ func TestDecodedStringsAreCopies(t *testing.T) {
 			Metadata: Metadata{{"key", fmt.Sprintf("value %d", i)}},
 		})
 	}
-	raw := NewestFormat.AppendEntry(nil, &e)
-	got, err := NewestFormat.DecodeEntry(raw)
+	raw := AppendEntry(nil, &e)
+	got, err := DecodeEntry(raw)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,10 +246,10 @@ func TestSmallInputSmallMemory(t *testing.T) {
 		append(bytes.Repeat([]byte{1, 0x42, 0}, 10), 0x42),
 		append([]byte{1, 0x08, 1, 0x6a}, 0xff, 0xff, 0xff, 0xff, 0x0f),
 	} {
-		if _, err := NewestFormat.DecodeEntry(raw); err == nil {
+		if _, err := DecodeEntry(raw); err == nil {
 			t.Errorf("%x was accepted", raw)
 		}
-		if _, err := NewestFormat.DecodeCommand(raw); err == nil {
+		if _, err := DecodeCommand(raw); err == nil {
 			t.Errorf("%x was accepted", raw)
 		}
 	}
@@ -254,12 +260,12 @@ func TestSmallInputSmallMemory(t *testing.T) {
 }
 
 func FuzzDecodeCommand(f *testing.F) {
-	f.Add(NewestFormat.AppendCommand(nil, &fullCommand))
+	f.Add(AppendCommand(nil, &fullCommand))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		c, err := NewestFormat.DecodeCommand(raw)
+		c, err := DecodeCommand(raw)
 		if err != nil {
 			codectest.RequireKnownError(t, err)
-		} else if again := Format(raw[0]).AppendCommand(nil, &c); !bytes.Equal(again, raw) {
+		} else if again := inFormat(Format(raw[0]), AppendCommand(nil, &c)); !bytes.Equal(again, raw) {
 			t.Fatalf("%x is written as %x", raw, again)
 		}
 	})
@@ -267,13 +273,13 @@ func FuzzDecodeCommand(f *testing.F) {
 
 func FuzzDecodeResult(f *testing.F) {
 	for _, r := range goldenResults() {
-		f.Add(NewestFormat.AppendResult(nil, &r))
+		f.Add(AppendResult(nil, &r))
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		r, err := NewestFormat.DecodeResult(raw)
+		r, err := DecodeResult(raw)
 		if err != nil {
 			codectest.RequireKnownError(t, err)
-		} else if again := Format(raw[0]).AppendResult(nil, &r); !bytes.Equal(again, raw) {
+		} else if again := inFormat(Format(raw[0]), AppendResult(nil, &r)); !bytes.Equal(again, raw) {
 			t.Fatalf("%x is written as %x", raw, again)
 		}
 	})
@@ -302,14 +308,14 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 			}
 			e.Commands = append(e.Commands, c)
 		}
-		if got, err := NewestFormat.DecodeEntry(NewestFormat.AppendEntry(nil, &e)); err != nil || !reflect.DeepEqual(got, e) {
+		if got, err := DecodeEntry(AppendEntry(nil, &e)); err != nil || !reflect.DeepEqual(got, e) {
 			t.Fatalf("%+v: %v", e, err)
 		}
 	}
 }
 
 func benchEntry() Entry {
-	e := Entry{Stamp: 1 << 50, Wall: 1 << 50}
+	e := Entry{Format: NewestFormat, Stamp: 1 << 50, Wall: 1 << 50}
 	for i := range 512 {
 		e.Commands = append(e.Commands, Command{
 			Kind: Acquire, Attempt: 1, Lock: fmt.Sprintf("bench/%019d", i), Client: "client-of-bench1",
@@ -321,10 +327,10 @@ func benchEntry() Entry {
 
 func BenchmarkAppendEntry(b *testing.B) {
 	e := benchEntry()
-	buf := NewestFormat.AppendEntry(nil, &e)
+	buf := AppendEntry(nil, &e)
 	b.ReportAllocs()
 	for b.Loop() {
-		buf = NewestFormat.AppendEntry(buf[:0], &e)
+		buf = AppendEntry(buf[:0], &e)
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/512, "ns/command")
 	b.ReportMetric(float64(len(buf))/512, "B/command")
@@ -332,10 +338,10 @@ func BenchmarkAppendEntry(b *testing.B) {
 
 func BenchmarkDecodeEntry(b *testing.B) {
 	e := benchEntry()
-	buf := NewestFormat.AppendEntry(nil, &e)
+	buf := AppendEntry(nil, &e)
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := NewestFormat.DecodeEntry(buf); err != nil {
+		if _, err := DecodeEntry(buf); err != nil {
 			b.Fatal(err)
 		}
 	}

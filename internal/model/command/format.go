@@ -5,7 +5,7 @@ import (
 )
 
 // Format is a version of the bytes of entries, commands and results. A build reads every format
-// from OldestFormat to its own newest. An encoding leaves out the fields of later formats.
+// from OldestFormat to NewestFormat, and a leader writes only NewestFormat.
 type Format uint8
 
 const (

@@ -29,9 +29,10 @@
 //  4. Askers (internal/model/locktable/doc.go), which keep one client from withdrawing the grant of another.
 //  5. Grants in doubt (internal/model/locktable/doc.go). Only snapshots differ from format 4.
 //
-// The leader writes the newest format that all members can read (TestRollingUpgrade), and none below 3.
+// A member reads all of them. The leader writes only the newest, which every build of its protocol reads.
 // A member that encounters a format it does not know stops with ErrUnknownFormat, so writing a new format
-// restricts [rollback].
+// restricts [rollback]. A release with a new format must either raise the protocol number, or write that
+// format only after all members have announced it in their hellos.
 //
 // # Join, jobs, secrets and leases
 //
@@ -40,7 +41,7 @@
 //
 //   - instance/state.json (internal/join/instance/state.go). Version marker: in its wrapper, beside a checksum.
 //     Compatible changes: Optional keys can be added. An unknown version causes ErrUnknownFormat. It is 2 while
-//     the instance is a member with an arbiter, so that builds without mandates refuse it, and 1 otherwise. See
+//     the instance is a member with an arbiter, and 1 otherwise. See
 //     internal/adapter/walstore/testdata/state-version2.json.
 //   - a default data directory (internal/adapter/walstore/scratch.go). Version marker: the prefix v2- of its
 //     name, and the 2 in its file `mark`. Compatible changes: Optional files can be added, as `device` was.
@@ -63,7 +64,7 @@
 //     `local-*.sock`. Version marker: the key `raftlock_local`, 1. Compatible changes: Optional keys can be
 //     added. The command reports an unknown version. After it, the gRPC stream raftlock.Local1/Operate can
 //     carry the messages of a peer port. See internal/adapter/localsocket/testdata/greeting-version1.json.
-//   - the call stream (pb/stream.proto). Version marker: the field `version`, 2. Compatible changes: A new item
+//   - the call stream (pb/stream.proto). Version marker: the field `version`, 3. Compatible changes: A new item
 //     type needs a new version. Version 2 adds optional fields for the member's load. See
 //     internal/call/callstream/codec_test.go.
 //   - bootstrap promise (internal/join/bootstrap/decide.go). Version marker: none. Compatible changes: It
@@ -88,7 +89,7 @@
 //     See internal/grouprecord/testdata/version1.json, TestPlacementOfVersion1.
 //   - An instance's `raftlock_health`, `raftlock_failing`, `raftlock_sticky` and `raftlock_capacity`. Version
 //     marker: the suffix +2 in `raftlock_list`, while the instance is sticky or has given up failing work.
-//     Compatible changes: Older builds interpret the suffix as a different item list, so they take that
+//     Compatible changes: A build that does not know a suffix sees a different item list, so it takes that
 //     instance's items if those stay unowned. New placement rules need a new suffix, unless builds disagree for
 //     only a second or two, as with the bound of twice the share. An announcement can use all 32 keys. Values
 //     of `raftlock_health` can be added, because only `unhealthy` affects placement. See
@@ -107,7 +108,7 @@
 //     Compatible changes: Columns with a default can be added. A new meaning needs a new column. `due` is in
 //     nanoseconds since 1970, and rows with a negative one are only locks. MySQL's row locks and PostgreSQL's
 //     advisory locks cannot change: TestLocksOfVersion1 pins them. A row whose name begins with
-//     raftlock:service: has the service of another name (fence/service.go). Older builds never read it. See
+//     raftlock:service: has the service of another name (fence/service.go). See
 //     fence/testdata/tables-version1.
 //   - diagnostics between members (internal/serve/monitor/message.go). Version marker: `version` in the hello's
 //     `diagnostics`. Compatible changes: It carries messages of diagnostics.proto, which can gain fields. See

@@ -83,7 +83,7 @@ func (m *Forward) Size() int {
 // IsCall reports whether a forward is a call, and not about one.
 func (m *Forward) IsCall() bool { return m.Kind == Call || m.Kind == Change }
 
-func appendForward(b []byte, m *Forward, v command.Format) []byte {
+func appendForward(b []byte, m *Forward) []byte {
 	b = codec.PutUint(b, 1, uint64(m.Kind))
 	b = codec.PutUint(b, 2, m.ID)
 	if m.Term != 0 {
@@ -92,7 +92,7 @@ func appendForward(b []byte, m *Forward, v command.Format) []byte {
 	switch m.Kind {
 	case Call:
 		open, at := codec.OpenMessage(b, 3)
-		b = codec.CloseMessage(v.AppendCommand(open, &m.Cmd), at)
+		b = codec.CloseMessage(command.AppendCommand(open, &m.Cmd), at)
 		if m.Early {
 			b = codec.PutUint(b, 7, 1)
 		}
@@ -105,7 +105,7 @@ func appendForward(b []byte, m *Forward, v command.Format) []byte {
 		b = codec.PutUint(b, 4, uint64(m.How))
 	case Result:
 		open, at := codec.OpenMessage(b, 5)
-		b = codec.CloseMessage(v.AppendResult(open, &m.Result), at)
+		b = codec.CloseMessage(command.AppendResult(open, &m.Result), at)
 		b = codec.PutUint(b, 6, uint64(m.Remaining))
 		b = codec.PutUint(b, 7, protowire.EncodeBool(m.Timed))
 	case Index:
@@ -117,7 +117,7 @@ func appendForward(b []byte, m *Forward, v command.Format) []byte {
 	return b
 }
 
-func decodeForward(b []byte, v command.Format) (Forward, error) {
+func decodeForward(b []byte) (Forward, error) {
 	var m Forward
 	err := codec.EachField(b, func(num protowire.Number, typ protowire.Type, n uint64, value []byte) (err error) {
 		if (typ == protowire.BytesType) != (num == 3 || num == 5 || num >= 10) {
@@ -129,11 +129,11 @@ func decodeForward(b []byte, v command.Format) (Forward, error) {
 		case 2:
 			m.ID = n
 		case 3:
-			m.Cmd, err = v.DecodeCommand(value)
+			m.Cmd, err = command.DecodeCommand(value)
 		case 4:
 			m.How = Departure(min(n, 255))
 		case 5:
-			m.Result, err = v.DecodeResult(value)
+			m.Result, err = command.DecodeResult(value)
 		case 6:
 			m.Remaining = command.Span(n)
 		case 7:

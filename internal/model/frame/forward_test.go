@@ -8,7 +8,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/model/codec"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -60,11 +59,11 @@ func decodeForwarded(t *testing.T, c membership.Change) error {
 func decodeRequest(t *testing.T, req *membership.Request) error {
 	t.Helper()
 	f := Frame{Forwards: []Forward{{Kind: Change, ID: 1, Change: req}}}
-	b, err := f.Encode(command.NewestFormat)
+	b, err := f.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = Decode(b, command.NewestFormat)
+	_, err = Decode(b)
 	return err
 }
 
@@ -95,7 +94,7 @@ func TestCutCountsChangesAndFailures(t *testing.T) {
 	} {
 		queue := Frame{Forwards: slices.Repeat([]Forward{m}, 16_384)}
 		f := queue.Cut(fill)
-		if b, err := f.Encode(command.NewestFormat); err != nil || len(b) > fill+4096 {
+		if b, err := f.Encode(); err != nil || len(b) > fill+4096 {
 			t.Errorf("%s: a frame that was cut at %d bytes has %d: %v", name, fill, len(b), err)
 		}
 	}

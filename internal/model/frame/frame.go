@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/model/codec"
-	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // A frame is what one Send carries to a peer: any number of raft messages and
@@ -33,8 +32,8 @@ type Frame struct {
 
 func (f *Frame) Empty() bool { return len(f.Messages) == 0 && len(f.Forwards) == 0 }
 
-// Encode makes the frame's bytes, for a member that reads up to v.
-func (f *Frame) Encode(v command.Format) ([]byte, error) {
+// Encode makes the frame's bytes.
+func (f *Frame) Encode() ([]byte, error) {
 	total := 0
 	for _, m := range f.Messages {
 		total += protowire.SizeTag(1) + protowire.SizeBytes(proto.Size(m))
@@ -50,13 +49,13 @@ func (f *Frame) Encode(v command.Format) ([]byte, error) {
 	}
 	for i := range f.Forwards {
 		open, at := codec.OpenMessage(b, 2)
-		b = codec.CloseMessage(appendForward(open, &f.Forwards[i], v), at)
+		b = codec.CloseMessage(appendForward(open, &f.Forwards[i]), at)
 	}
 	return b, nil
 }
 
-// Decode reads a frame, of any format up to v. The strings and entries in it do not point into b.
-func Decode(b []byte, v command.Format) (Frame, error) {
+// Decode reads a frame. The strings and entries in it do not point into b.
+func Decode(b []byte) (Frame, error) {
 	if err := checkParts(b, 1); err != nil {
 		return Frame{}, err
 	}
@@ -70,7 +69,7 @@ func Decode(b []byte, v command.Format) (Frame, error) {
 			}
 			f.Messages = append(f.Messages, m)
 		case num == 2 && typ == protowire.BytesType:
-			m, err := decodeForward(value, v)
+			m, err := decodeForward(value)
 			if err != nil {
 				return err
 			}

@@ -64,7 +64,7 @@ func TestGoldenFrames(t *testing.T) {
 	var got strings.Builder
 	for _, name := range membership.Names(samples) {
 		f := samples[name]
-		b, err := f.Encode(command.OldestFormat) // a newer one changes the format byte of commands and results
+		b, err := f.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -87,11 +87,11 @@ func TestGoldenFrames(t *testing.T) {
 
 func TestFrameRoundTrip(t *testing.T) {
 	for name, f := range sampleFrames() {
-		b, err := f.Encode(command.NewestFormat)
+		b, err := f.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := Decode(b, command.NewestFormat)
+		back, err := Decode(b)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -108,17 +108,17 @@ func TestFrameRoundTrip(t *testing.T) {
 
 func TestFrameOfANewerVersionIsRefused(t *testing.T) {
 	for name, f := range sampleFrames() {
-		b, err := f.Encode(command.NewestFormat)
+		b, err := f.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Decode(codec.PutUint(b, 9, 1), command.NewestFormat); !errors.Is(err, codec.ErrUnknownFormat) {
+		if _, err := Decode(codec.PutUint(b, 9, 1)); !errors.Is(err, codec.ErrUnknownFormat) {
 			t.Errorf("%s with a field that is not known: %v", name, err)
 		}
 	}
 	unknown := Frame{Forwards: []Forward{{Kind: 99, ID: 1}}}
-	b, _ := unknown.Encode(command.NewestFormat)
-	if _, err := Decode(b, command.NewestFormat); !errors.Is(err, codec.ErrUnknownFormat) {
+	b, _ := unknown.Encode()
+	if _, err := Decode(b); !errors.Is(err, codec.ErrUnknownFormat) {
 		t.Errorf("a kind that is not known: %v", err)
 	}
 }
@@ -135,7 +135,7 @@ func TestCutKeepsFramesSmall(t *testing.T) {
 	for ; !f.Empty(); frames++ {
 		front := f.Cut(2 << 20)
 		messages, forwards = messages+len(front.Messages), forwards+len(front.Forwards)
-		if b, err := front.Encode(command.NewestFormat); err != nil || len(b) > 2<<20+2<<20 || len(b) > 16<<20 {
+		if b, err := front.Encode(); err != nil || len(b) > 2<<20+2<<20 || len(b) > 16<<20 {
 			t.Errorf("a frame of %d bytes, %v", len(b), err)
 		}
 	}
@@ -186,14 +186,14 @@ func TestCheckMessage(t *testing.T) {
 
 func FuzzDecodeFrame(f *testing.F) {
 	for _, sample := range sampleFrames() {
-		b, err := sample.Encode(command.NewestFormat)
+		b, err := sample.Encode()
 		if err != nil {
 			f.Fatal(err)
 		}
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		got, err := Decode(b, command.NewestFormat)
+		got, err := Decode(b)
 		if err != nil {
 			if !errors.Is(err, codec.ErrMalformed) && !errors.Is(err, codec.ErrUnknownFormat) {
 				t.Errorf("an error of no kind: %v", err)
@@ -203,15 +203,15 @@ func FuzzDecodeFrame(f *testing.F) {
 		for _, m := range got.Messages {
 			_ = CheckMessage(m, 1, 2)
 		}
-		again, err := got.Encode(command.NewestFormat)
+		again, err := got.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		back, err := Decode(again, command.NewestFormat)
+		back, err := Decode(again)
 		if err != nil {
 			t.Fatalf("what was read cannot be read again: %v", err)
 		}
-		if third, _ := back.Encode(command.NewestFormat); !bytes.Equal(again, third) && len(got.Messages) == 0 {
+		if third, _ := back.Encode(); !bytes.Equal(again, third) && len(got.Messages) == 0 {
 			t.Errorf("%x and %x", again, third)
 		}
 	})
@@ -224,11 +224,11 @@ func TestAnswerWithImpossibleNumbersIsRefused(t *testing.T) {
 		{Code: pb.ErrorCode_OK, Lock: command.Lock{ID: "a", Waiters: -1}},
 	} {
 		f := Frame{Forwards: []Forward{{Kind: Result, ID: 1, Result: res}}}
-		b, err := f.Encode(command.NewestFormat)
+		b, err := f.Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Decode(b, command.NewestFormat); err == nil {
+		if _, err := Decode(b); err == nil {
 			t.Errorf("%+v was let through", res)
 		}
 	}
@@ -238,7 +238,7 @@ func TestAnswerWithImpossibleNumbersIsRefused(t *testing.T) {
 func TestSizeCountsTheNamesInAnAnswer(t *testing.T) {
 	id := strings.Repeat("i", 256)
 	m := Forward{Kind: Result, Result: command.Result{Lock: command.Lock{ID: id, Owner: id, Request: id[:128]}}}
-	if encoded := len(appendForward(nil, &m, command.NewestFormat)); m.Size() < encoded {
+	if encoded := len(appendForward(nil, &m)); m.Size() < encoded {
 		t.Errorf("an answer of %d bytes counts as %d", encoded, m.Size())
 	}
 }

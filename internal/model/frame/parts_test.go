@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/model/codec"
-	"github.com/raftlock/raftlock/internal/model/command"
 )
 
 // A part of a few bytes takes hundreds when it is decoded. One frame could take gigabytes.
@@ -21,7 +20,7 @@ func TestFrameOfTooManyPartsIsRefused(t *testing.T) {
 		"entries":   codec.PutBytes(nil, 1, entries),
 		"responses": codec.PutBytes(nil, 1, codec.PutBytes(nil, 14, responses)),
 	} {
-		if _, err := Decode(b, command.NewestFormat); !errors.Is(err, codec.ErrMalformed) {
+		if _, err := Decode(b); !errors.Is(err, codec.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -43,9 +42,9 @@ func TestFullestFramesOfAMemberAreTaken(t *testing.T) {
 	}
 	for _, queue := range []*Frame{&messages, &forwards} {
 		f := queue.Cut(2 << 20)
-		b, err := f.Encode(command.NewestFormat)
+		b, err := f.Encode()
 		if err == nil {
-			_, err = Decode(b, command.NewestFormat)
+			_, err = Decode(b)
 		}
 		if err != nil || queue.Empty() {
 			t.Errorf("%d messages and %d forwards: %v", len(f.Messages), len(f.Forwards), err)

@@ -22,12 +22,12 @@ type Loaded struct {
 
 // Fits refuses a snapshot of another cluster, or whose entries this build cannot
 // all read.
-func (s *Loaded) Fits(cluster uint64, newest command.Format) error {
+func (s *Loaded) Fits(cluster uint64) error {
 	switch {
 	case s.Header.Cluster != cluster:
 		return fmt.Errorf("%w: the snapshot is of the cluster with id %016x, this member of %016x", codec.ErrMalformed, s.Header.Cluster, cluster)
-	case s.Header.Format > newest:
-		return fmt.Errorf("%w: the snapshot depends on entries of format %d, this build supports %d", codec.ErrUnknownFormat, s.Header.Format, newest)
+	case s.Header.Format > command.NewestFormat:
+		return fmt.Errorf("%w: the snapshot depends on entries of format %d, this build supports %d", codec.ErrUnknownFormat, s.Header.Format, command.NewestFormat)
 	}
 	return nil
 }

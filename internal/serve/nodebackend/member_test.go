@@ -53,7 +53,7 @@ func startAlone(t *testing.T, pending int) *Member {
 	life.Go("loop", func() {
 		l.Close(l.Run(replica.Config{
 			Self: 1, Log: log, Table: NewTable(), Roster: &membership.Roster{}, Tick: tick, ElectionTicks: 10, RequestTimeout: timeout,
-			Limits: bounds, Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 30)}, Newest: command.NewestFormat, Logger: life.Logger,
+			Limits: bounds, Compaction: replica.Compaction{MinLog: replica.FixedLog(1 << 30)}, Logger: life.Logger,
 		}, noNetwork{}))
 	})
 	t.Cleanup(func() {

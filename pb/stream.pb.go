@@ -34,7 +34,7 @@ type Requests struct {
 	//   4 Cancel   nothing more. The caller has left the call with this tag. Send it at
 	//              most once for a call. It is like the end of a unary call: it withdraws nothing.
 	//  10 Withdraw span within, text lock_id, text client_id, text request_id, int asker (its 64 bits).
-	//              Version 1. It is CancelWait with a request_id.
+	//              It is CancelWait with a request_id.
 	//  13 EarlyRelease  as Release. Version 3. The member may send Queued before the reply. The leader has then
 	//              ordered the release before all later calls, and it will succeed unless that leader is lost.
 	//              If the reply is a failure, or does not come, repeat the release.
@@ -123,8 +123,8 @@ type Replies struct {
 	//   8 Failed    int code, text message, map details.
 	//               RaftLock has this ErrorDetail in a gRPC status.
 	//   9 Declined  nothing more. The member did not execute the call. Send it through RaftLock.
-	//  11 Withdrawn nothing more. Version 1.
-	//  12 Queued    nothing more. Version 1. It is not final: the Acquire waits in its lock's queue,
+	//  11 Withdrawn nothing more.
+	//  12 Queued    nothing more. It is not final: the Acquire waits in its lock's queue,
 	//               or the EarlyRelease is ordered. Its reply follows. A call gets it at most once.
 	Items []byte `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
 	// The id of the cluster, as in the header raftlock-cluster.
@@ -134,9 +134,9 @@ type Replies struct {
 	// Set in the member's last message. Calls that still have no reply were not executed,
 	// and never will be. If a stream ends without this flag, their outcome is unknown.
 	Last bool `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
-	// The sequence number of this message, starting at 1, or 0 if the sender does not number
-	// its messages. Close the stream if a number is out of sequence. Tags are reused, so a
-	// message that a proxy has duplicated could appear to grant another call's lock.
+	// The sequence number of this message, starting at 1. Close the stream if a number is
+	// out of sequence. Tags are reused, so a message that a proxy has duplicated could
+	// appear to grant another call's lock.
 	Number uint64 `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
 	// Pairs of a tag and its `waited` in nanoseconds, as in AcquireResponse. The Granted item of
 	// that tag is in this message, or follows. For a Renew, it is the time that the call took at the member.
@@ -144,12 +144,10 @@ type Replies struct {
 	// The member's version, in its first message.
 	Version uint32 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	// The number of streams on this port that have recently sent an acquire, or 0 if not
-	// reported. Each client should assume only its share of the member's capacity. Version
-	// 2.
+	// reported. Each client should assume only its share of the member's capacity.
 	Clients uint32 `protobuf:"varint,8,opt,name=clients,proto3" json:"clients,omitempty"`
 	// Set if the member has a persistent backlog of acquires, so the client should reduce
-	// its concurrency. RaftLock signals this with the header raftlock-overloaded: 1. Version
-	// 2.
+	// its concurrency. RaftLock signals this with the header raftlock-overloaded: 1.
 	Overloaded    bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,8 +31,8 @@ const (
 // need not serve Calls. A client that cannot open the stream falls back to RaftLock.
 //
 // The format of an item never changes. Each side announces its version. A member uses
-// only features that the client supports; one that announces none has version 0. The
-// additions of versions 1 to 3 are marked below.
+// only features that the client supports, and every client has at least version 2. The
+// additions of version 3 are marked below.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -44,11 +44,10 @@ const (
 //	map     an int for the count, then a text for each key and a text for its value
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
-// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047,
-// or to 8191 from version 1 on. Each call gets one reply, even a cancelled one. Only
-// then may its tag be used again. An Acquire with over 64 entries of metadata is
-// declined. A stream may have 64 such calls. The member ends a stream that breaks a
-// rule, or whose replies are not read.
+// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 8191.
+// Each call gets one reply, even a cancelled one. Only then may its tag be used again.
+// An Acquire with over 64 entries of metadata is declined. A stream may have 64 such
+// calls. The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsClient interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
 	// the first Replies before you send a call. If you close your side, waits are cancelled,
@@ -86,8 +85,8 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 // need not serve Calls. A client that cannot open the stream falls back to RaftLock.
 //
 // The format of an item never changes. Each side announces its version. A member uses
-// only features that the client supports; one that announces none has version 0. The
-// additions of versions 1 to 3 are marked below.
+// only features that the client supports, and every client has at least version 2. The
+// additions of version 3 are marked below.
 //
 // An item is a list of fields without tags or padding:
 //
@@ -99,11 +98,10 @@ type Calls_OpenClient = grpc.BidiStreamingClient[Requests, Replies]
 //	map     an int for the count, then a text for each key and a text for its value
 //
 // Each item begins with a byte for its kind, and an int for its tag. The client chooses
-// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 2047,
-// or to 8191 from version 1 on. Each call gets one reply, even a cancelled one. Only
-// then may its tag be used again. An Acquire with over 64 entries of metadata is
-// declined. A stream may have 64 such calls. The member ends a stream that breaks a
-// rule, or whose replies are not read.
+// the tag of a call: an even one for Acquire, an odd one for the others, from 0 to 8191.
+// Each call gets one reply, even a cancelled one. Only then may its tag be used again.
+// An Acquire with over 64 entries of metadata is declined. A stream may have 64 such
+// calls. The member ends a stream that breaks a rule, or whose replies are not read.
 type CallsServer interface {
 	// Open opens a stream. Send the header raftlock-cluster as for other calls. Wait for
 	// the first Replies before you send a call. If you close your side, waits are cancelled,

@@ -61,7 +61,7 @@ func waitOnAStream(t *testing.T, m *member, creds credentials.TransportCredentia
 		t.Fatal(err)
 	}
 	for i := range int64(waits) {
-		_ = stream.Send(&pb.Requests{Items: waitItem("held", i)}) // Recv gets the error
+		_ = stream.Send(&pb.Requests{Items: waitItem("held", i), Number: uint64(i + 1)}) // Recv gets the error
 	}
 	defer time.AfterFunc(time.Minute, cancel).Stop()
 	for declined := false; !declined; { // the lock is held, so there is no other reply
@@ -75,6 +75,7 @@ func waitOnAStream(t *testing.T, m *member, creds credentials.TransportCredentia
 }
 
 // renewals is a message that renews a lock n times, with the tags from the first-th on.
+// Each earlier message of its stream has had n renewals.
 func renewals(lock *client.Lock, first, n int64) []byte {
 	var items []byte
 	for i := range n {
@@ -84,7 +85,7 @@ func renewals(lock *client.Lock, first, n int64) []byte {
 		}
 		items = binary.AppendVarint(binary.AppendVarint(items, lock.Version), int64(time.Hour))
 	}
-	return encode(&pb.Requests{Items: items})
+	return encode(&pb.Requests{Items: items, Number: uint64(first/n + 1)})
 }
 
 // holdWithMetadata takes a lock whose renewals get replies of 8 KiB.

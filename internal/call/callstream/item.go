@@ -68,7 +68,7 @@ type Request struct {
 	Metadata                         map[string]string
 
 	tag         int32
-	wantsQueued bool // its client knows the item queued, and has not got it yet
+	wantsQueued bool // its client is to get the item queued, and has not got it yet
 	tooLarge    bool // its Metadata was not decoded: see maxEntries
 }
 

@@ -235,7 +235,7 @@ func (x *session) dispatch(frame *pb.Requests) error {
 		for len(d.rest) > 0 && len(requests) < atOnce {
 			requests = append(requests, d.request())
 			if req := &requests[len(requests)-1]; req.Kind == Acquire {
-				req.Asker, req.wantsQueued = frame.GetAsker(), frame.GetVersion() > 0
+				req.Asker, req.wantsQueued = frame.GetAsker(), true
 				acquires = true
 			}
 		}

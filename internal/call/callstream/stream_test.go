@@ -170,7 +170,7 @@ func TestEndsOfAStream(t *testing.T) {
 					return err
 				}
 				l.alien.Store(name == "another cluster")
-				end.Cluster, end.Leader = "cluster", "leader"
+				end.Cluster, end.Leader, end.Number = "cluster", "leader", 2
 				return wire.Send(end)
 			}
 			if c := l.start(l.open(), quickAcquire); name == "last" {
@@ -426,17 +426,16 @@ func TestWaitHearsOnceThatItIsQueued(t *testing.T) {
 	})
 }
 
-func TestClientOfVersion0GetsOnlyReplies(t *testing.T) {
+// Without numbers, a doubled message would go unnoticed.
+func TestMessageWithoutANumberEndsTheStream(t *testing.T) {
 	withLink(t, func(t *testing.T, l *link) {
-		close(l.proceed)
 		wire := l.raw()
-		if err := wire.Send(&pb.Requests{Items: appendRequest(nil, &Request{Kind: Acquire, LockID: "slow queue", Wait: true})}); err != nil {
+		if err := wire.Calls_OpenClient.Send(&pb.Requests{Items: appendRequest(nil, &quickAcquire)}); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = wire.Recv() // the greeting
-		frame, err := wire.Recv()
-		if d := (decoder{rest: frame.GetItems()}); err != nil || d.reply().Kind != Granted {
-			t.Errorf("the first item is %x, %v", frame.GetItems(), err)
+		_ = wire.CloseSend() // it never fails
+		if err := readToEnd(wire); status.Code(err) != codes.InvalidArgument || l.calls.Load() != 0 {
+			t.Errorf("the stream ends with %v after %d calls", err, l.calls.Load())
 		}
 	})
 }

@@ -321,7 +321,7 @@ func (declining) Open(wire pb.Calls_OpenServer) error {
 	if _, err := wire.Recv(); err != nil {
 		return err
 	}
-	return wire.Send(&pb.Replies{Last: true})
+	return wire.Send(&pb.Replies{Last: true, Number: 2})
 }
 
 // A crowd's connection may be only slow. It would be as slow to the next member, and the

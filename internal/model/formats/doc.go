@@ -65,7 +65,7 @@
 //     added. The command reports an unknown version. After it, the gRPC stream raftlock.Local1/Operate can
 //     carry the messages of a peer port. See internal/adapter/localsocket/testdata/greeting-version1.json.
 //   - the call stream (pb/stream.proto). Version marker: the field `version`, 3. Compatible changes: A new item
-//     type needs a new version. Version 2 adds optional fields for the member's load. See
+//     type needs a new version. A client sends an early release only to a member of version 3. See
 //     internal/call/callstream/codec_test.go.
 //   - bootstrap promise (internal/join/bootstrap/decide.go). Version marker: none. Compatible changes: It
 //     cannot change. It is the hexadecimal SHA-256 of the sorted instance ids, written as `[7 10 12]`.

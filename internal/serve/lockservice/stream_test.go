@@ -488,7 +488,7 @@ func TestUncheckedCallsOnAStreamKeepNoMetadata(t *testing.T) {
 		const calls = 60
 		before := liveBytes()
 		for i := range int64(calls) {
-			if err := wire.Send(&pb.Requests{Items: acquireItem(2*i, 3700)}); err != nil {
+			if err := wire.Send(&pb.Requests{Items: acquireItem(2*i, 3700), Number: uint64(i + 1)}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -517,7 +517,7 @@ func TestInvalidCallsOnAStreamKeepNoMetadata(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := wire.Send(&pb.Requests{Items: acquireItem(0, 3700)}); err != nil {
+			if err := wire.Send(&pb.Requests{Items: acquireItem(0, 3700), Number: 1}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()

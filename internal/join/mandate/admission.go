@@ -3,7 +3,6 @@ package mandate
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -38,12 +37,8 @@ const (
 
 var (
 	errAwaitsSecret = errors.New("waiting for the cluster's secret, which comes with the next renewal of the arbiter's record")
-	errAwaitsInFIPS = fmt.Errorf("%w; if that lasts, the running instances are of a release without strict FIPS mode: "+
-		"upgrade them before you set GODEBUG=fips140=only", errAwaitsSecret)
 	errHasOwnSecret = errors.New("the running instances have generated their secret, but this one has been given a secret or certificates: " +
 		"stop all running instances, and this one takes over")
-	errStoredSecret = errors.New("the running instances are of an earlier release, which keeps its secret in the database: " +
-		"stop all of them, and this one takes over")
 )
 
 // IsGenerated reports whether the record's cluster has generated its secret. Such a record has no MAC that proves anything.
@@ -107,14 +102,9 @@ func (m *Machine) seekAdmission(s *Situation, r *Record, step Step) Step {
 		step.Record.Admission = r.Admission.with(s.ApplicationKey)
 	}
 	switch clusterRuns := m.watch.SawWrite && m.watch.Unchanged < 2*s.renewalInterval(); {
-	case !clusterRuns:
-	case mayApply && s.NeedsP256 && !r.Admission.NeedsP256:
-		step.Why = errAwaitsInFIPS
-	case mayApply:
+	case clusterRuns && mayApply:
 		step.Why = errAwaitsSecret
-	case r.Secret != "":
-		step.Why = errStoredSecret
-	default:
+	case clusterRuns:
 		step.Why = errHasOwnSecret
 	}
 	return step

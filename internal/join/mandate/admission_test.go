@@ -100,19 +100,3 @@ func TestAdmissionOfVersion1(t *testing.T) {
 		t.Errorf("the format has changed (%v):\n%s", err, sealed(t, want, nil))
 	}
 }
-
-// A writer of the last release drops a P-256 key without a word.
-func TestApplicantInStrictFIPSModeNamesTheCure(t *testing.T) {
-	for writerNeedsP256, want := range map[bool]error{false: errAwaitsInFIPS, true: errAwaitsSecret} {
-		r := recordOf(200, 9)
-		r.Admit([]byte("ours"), sealForTest)
-		r.Admission.NeedsP256 = writerNeedsP256
-		p := newProcess(r, 0)
-		p.situation.LacksSecret, p.situation.NeedsP256, p.situation.ApplicationKey = true, true, []byte("key")
-		p.visit()
-		p.renewedBy("other:1")
-		if step := p.visit(); step.Why != want {
-			t.Errorf("it waits with %v", step.Why)
-		}
-	}
-}

@@ -39,9 +39,9 @@
 //
 // A history has one JSON object per line. The first is
 //
-//	{"format":"raftlock-history","version":1}
+//	{"format":"raftlock-history","version":2}
 //
 // Each further line is an operation, with the fields of Op. Times are nanoseconds since the start
 // of the recording. The format is stable: an incompatible change gets a new version, and readers
-// reject unknown fields. A history with shared locks or semaphores has version 2.
+// reject unknown fields. Read also accepts version 1, which has no shared locks or semaphores.
 package history

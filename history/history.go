@@ -27,19 +27,10 @@ type header struct {
 
 const (
 	format = "raftlock-history"
-	// A history without shares is written in the first version: older readers take it.
-	firstVersion  = 1
-	sharesVersion = 2
+	// Version 1 has no shared locks or semaphores.
+	oldestVersion = 1
+	newestVersion = 2
 )
-
-func (h *History) version() int {
-	for i := range h.Ops {
-		if h.Ops[i].knowsShares() {
-			return sharesVersion
-		}
-	}
-	return firstVersion
-}
 
 // WriteTo writes the history as JSON lines: a header, followed by one operation per line, so that
 // operation n is on line n+1. Times are in nanoseconds.
@@ -48,7 +39,7 @@ func (h *History) WriteTo(w io.Writer) (int64, error) {
 	buffered := bufio.NewWriter(counter)
 	encoder := json.NewEncoder(buffered)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(header{Format: format, Version: h.version()})
+	err := encoder.Encode(header{Format: format, Version: newestVersion})
 	for i := range h.Ops {
 		if err == nil {
 			err = encoder.Encode(&h.Ops[i])
@@ -100,8 +91,8 @@ func (h *History) take(line []byte, number int) error {
 		if err := decode(line, &head); err != nil {
 			return fmt.Errorf("no header: %w", err)
 		}
-		if head.Format != format || head.Version < firstVersion || head.Version > sharesVersion {
-			return fmt.Errorf("the format is %q version %d, want %q version %d or %d", head.Format, head.Version, format, firstVersion, sharesVersion)
+		if head.Format != format || head.Version < oldestVersion || head.Version > newestVersion {
+			return fmt.Errorf("the format is %q version %d, want %q version %d or %d", head.Format, head.Version, format, oldestVersion, newestVersion)
 		}
 		return nil
 	}

@@ -12,12 +12,6 @@ type share struct{ weight, limit int32 }
 
 func (o *Op) asksForShare() bool { return o.Limit > max(o.Weight, 1) }
 
-// knowsShares reports whether a reader of the first version would misread the operation.
-func (o *Op) knowsShares() bool {
-	return o.Weight != 0 || o.Limit != 0 || o.Floor != 0 || o.Call == Look && o.Token != 0 ||
-		slices.ContainsFunc(o.Seen, func(s Sight) bool { return len(s.Holders) > 0 })
-}
-
 func (o *Op) floor() int64 { return cmp.Or(o.Floor, o.Token) }
 
 func (o *Op) setFloor(floor int64) {

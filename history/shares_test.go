@@ -126,21 +126,15 @@ func TestShareThatPassesTheQueue(t *testing.T) {
 	}
 }
 
-func TestOnlySharesNeedVersionTwo(t *testing.T) {
-	for _, c := range []struct {
-		op      Op
-		version string
-	}{
-		{takes(1, 5, 5, 0, 0), "1"}, {writes(1, 5, 5), "1"},
-		{takes(1, 5, 5, 1, 3), "2"}, {writes(1, 6, 5), "2"}, {sees(1, 5), "2"}, {at(1, Op{Call: Look, Token: 6}), "2"},
-	} {
-		h := &History{Ops: []Op{c.op}}
+func TestEveryHistoryIsWrittenInVersionTwo(t *testing.T) {
+	for _, op := range []Op{takes(1, 5, 5, 0, 0), writes(1, 5, 5), takes(1, 5, 5, 1, 3), writes(1, 6, 5), sees(1, 5), at(1, Op{Call: Look, Token: 6})} {
+		h := &History{Ops: []Op{op}}
 		var text bytes.Buffer
 		if _, err := h.WriteTo(&text); err != nil {
 			t.Fatal(err)
 		}
-		if !strings.Contains(text.String(), `"version":`+c.version) {
-			t.Errorf("want version %s:\n%s", c.version, &text)
+		if !strings.Contains(text.String(), `"version":2`) {
+			t.Errorf("want version 2:\n%s", &text)
 		}
 		if back, err := Read(&text); err != nil || !reflect.DeepEqual(back, h) {
 			t.Errorf("read back: %+v, %v", back, err)

@@ -68,9 +68,9 @@ func (t *turn) runAtCommit(ctx context.Context, s system, builds string) error {
 
 // build compiles this program against raftlock as of a commit.
 func build(ctx context.Context, commit, program string) error {
-	tags := "released" // it leaves out the files that need an arbiter
+	var tags string
 	if commit == baseline {
-		tags += ",baseline"
+		tags = "baseline"
 	}
 	return twin.Build(ctx, commit, ".", tags, program)
 }

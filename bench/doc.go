@@ -4,7 +4,7 @@
 //
 //	go run . -systems remote,redis -workers 64,256 -rounds 3 -duration 1s
 //	go run . -targets follower,failover -profiles /tmp/profiles
-//	go run . -parts rates -systems join,do-remote -against 49d9d721 -roundtrip 150ms
+//	go run . -parts rates -systems join,do-remote -against a8afdbf4 -roundtrip 150ms
 //
 // go run . -h lists all flags. make compare takes them in ARGS, and rewrites the page unless you
 // give -docs=, -against, -roundtrip or -targets, or only one of the parts rates and silence.

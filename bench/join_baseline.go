@@ -11,6 +11,9 @@ import (
 
 var errNoJoin = errors.New("commit " + baseline + " has no Join")
 
+// diskless is empty, because the baseline has no arbiter.
+var diskless []system
+
 func startJoined(context.Context, *instance) ([]*embed.Member, error) { return nil, errNoJoin }
 func startJoinedRemote(context.Context, *instance) error              { return errNoJoin }
 func startFleet(context.Context, *instance) error                     { return errNoJoin }

@@ -32,7 +32,7 @@ func Resume(ctx context.Context, c client.RaftLockClient, name string) error {
 // paused. It does not stop a run in progress, or one that [Trigger] has requested.
 //
 // After a restore, call it during the recovery pause, so that the job does not repeat what it has
-// done since the backup. Instances of a release without SkipMissed treat it as [Resume].
+// done since the backup.
 func SkipMissed(ctx context.Context, c client.RaftLockClient, name string) error {
 	return steer("resume", c, name, func(s *store) error { return s.setPause(ctx, false, true) })
 }

@@ -36,15 +36,15 @@ const (
 	stickyKey           = KeyPrefix + "sticky"
 	capacityKey         = KeyPrefix + "capacity"
 
-	// listSuffix follows the hash of an instance that may not run what Balance gives it. Builds
-	// that know neither health nor sticky placement see another list, and so stand in for it.
+	// listSuffix follows the hash of an instance that may not run what Balance gives it.
+	// It is part of the format. Readers cut it off.
 	listSuffix = "+2"
 )
 
-// Health says whether an instance can run work. It is empty for builds that do not announce it.
+// Health says whether an instance can run work. It is empty if the instance announces none.
 type Health string
 
-// Only Unhealthy affects placement, so builds that lack the other values read them as Healthy.
+// Only Unhealthy affects placement, so other values can be added.
 const (
 	Healthy   Health = "ok"
 	Degraded  Health = "degraded"  // some of its work fails, and is retried in place

@@ -59,8 +59,6 @@ type Record struct {
 	SucceededAt, FailedAt time.Time
 	Error                 string
 
-	// The first release drops the fields below when it rewrites a record.
-
 	// GaveUp is the last due time that is Done without a success. The next success clears it.
 	GaveUp time.Time
 	// Claim names the call of Run that will start the run at Next. It only saves work: the lock decides.

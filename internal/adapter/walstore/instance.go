@@ -16,7 +16,7 @@ import (
 const (
 	instanceName      = "instance"
 	instanceStateName = "state.json"
-	// mandateFormat marks the state of a member that may lead only under a mandate. Older builds refuse it.
+	// mandateFormat marks the state of a member that may lead only under a mandate.
 	mandateFormat = 2
 )
 

@@ -11,7 +11,6 @@ import (
 	"github.com/raftlock/raftlock/internal/base/errtext"
 	"github.com/raftlock/raftlock/internal/base/owned"
 	"github.com/raftlock/raftlock/internal/call/failure"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
@@ -69,7 +68,7 @@ func (n *Node) Members(ctx context.Context) ([]Member, error) {
 	if err := n.local.CatchUp(ctx, op); err != nil {
 		return nil, err
 	}
-	members, err := loop.Look(ctx, n.loop, func(r *replica.Replica) (list []Member) {
+	members, err := n.loop.Look(ctx, func(r *replica.Replica) (list []Member) {
 		st := r.Status()
 		for _, m := range st.Roster.Members {
 			// Get the address now, because the member may be removed or moved before the second read.
@@ -202,7 +201,7 @@ func (n *Node) currentMember(ctx context.Context, op, name string) (membership.M
 	if err := n.local.CatchUp(ctx, op); err != nil {
 		return membership.Member{}, err
 	}
-	m, err := loop.Look(ctx, n.loop, func(r *replica.Replica) *membership.Member { return r.Status().Roster.Find(name) })
+	m, err := n.loop.Look(ctx, func(r *replica.Replica) *membership.Member { return r.Status().Roster.Find(name) })
 	switch {
 	case err != nil:
 		return membership.Member{}, interruptedRead(ctx, op)

@@ -244,7 +244,7 @@ func (n *Node) Metrics(ctx context.Context) metrics.Member { return n.local.Metr
 // of ctx, or [ErrClosed].
 func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 	type state struct{ index, hash uint64 }
-	s, err := loop.Look(ctx, n.loop, func(r *replica.Replica) state { return state{r.Status().Applied, r.StateHash()} })
+	s, err := n.loop.Look(ctx, func(r *replica.Replica) state { return state{r.Status().Applied, r.StateHash()} })
 	return s.index, s.hash, err
 }
 

@@ -16,7 +16,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
@@ -229,7 +228,7 @@ func TestOffersDoNotHoldUpTheEnd(t *testing.T) {
 		synctest.Wait()
 		answer := make(chan error, 1)
 		go func() {
-			_, err := loop.LookInOrder(n.loop, (*replica.Replica).Status)
+			_, err := n.loop.LookInOrder((*replica.Replica).Status)
 			answer <- err
 		}()
 		synctest.Wait()
@@ -349,7 +348,7 @@ func TestReplacedTableLeavesMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := openAlone(t, disk.Reopen())
-		loaded, err := loop.Look(t.Context(), n.loop, func(r *replica.Replica) weak.Pointer[table] {
+		loaded, err := n.loop.Look(t.Context(), func(r *replica.Replica) weak.Pointer[table] {
 			if begin, _, _ := r.LogRange(); begin.GetIndex() <= snapshot.FirstIndex {
 				t.Error("the member did not start from a snapshot")
 			}
@@ -360,7 +359,7 @@ func TestReplacedTableLeavesMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		if held, err := loop.Look(t.Context(), n.loop, func(r *replica.Replica) int { return r.Table().HeldCount() }); held != 0 || err != nil {
+		if held, err := n.loop.Look(t.Context(), func(r *replica.Replica) int { return r.Table().HeldCount() }); held != 0 || err != nil {
 			t.Fatalf("the snapshot is not installed: %d locks, %v", held, err)
 		}
 		runtime.GC()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -82,7 +81,7 @@ func (p *Peers) learn(theirs *startup.Hello) {
 	if told == nil || !p.loop.IsRunning() {
 		return
 	}
-	if _, err := loop.Look(p.life.Ctx, p.loop, func(r *replica.Replica) bool { return r.LearnMembers(told) }); err == nil {
+	if _, err := p.loop.Look(p.life.Ctx, func(r *replica.Replica) bool { return r.LearnMembers(told) }); err == nil {
 		_ = p.loop.FinishTurn(p.life.Ctx) // an error is the end of this member
 	}
 }

@@ -461,7 +461,7 @@ func (p *Peers) isAboutToJoin(theirs *startup.Hello) bool {
 	if theirs.Members != nil || p.directory.Load().roster.Find(theirs.Name) == nil {
 		return false
 	}
-	st, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).Status)
+	st, err := p.loop.Look(p.life.Ctx, (*replica.Replica).Status)
 	if err != nil {
 		return true // this member has ended, and confirms nothing
 	}

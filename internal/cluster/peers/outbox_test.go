@@ -16,7 +16,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -240,7 +239,7 @@ func TestStreamThatComesBackWhileTheLoopIsBusy(t *testing.T) {
 		synctest.Wait()
 		serve()
 		close(busy)
-		if up, _ := loop.LookInOrder(m.loop, func(r *replica.Replica) bool { return r.Connected(peer) }); !up {
+		if up, _ := m.loop.LookInOrder(func(r *replica.Replica) bool { return r.Connected(peer) }); !up {
 			t.Error("the stream is up, and its member is taken for unreachable")
 		}
 		cancel()
@@ -366,7 +365,7 @@ func TestOutboxOfAnEarlierAdmissionEndsLate(t *testing.T) {
 		m.loop.Do(func(r *replica.Replica) { r.InboundUp(node, 1, replica.Cargo{Raft: true}) })
 		connected := func() bool {
 			synctest.Wait()
-			up, _ := loop.LookInOrder(m.loop, func(r *replica.Replica) bool { return r.Connected(node) })
+			up, _ := m.loop.LookInOrder(func(r *replica.Replica) bool { return r.Connected(node) })
 			return up
 		}
 		before := connected()

@@ -10,7 +10,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
@@ -48,7 +47,7 @@ func (p *Peers) emptyPlace(theirs *startup.Hello) error {
 	ctx, cancel := p.life.Clock.WithTimeout(p.life.Ctx, runqueue.Stretch(admitLimit))
 	defer cancel()
 	// The tenancy is read before the dial, so a late request cannot replace a later member.
-	seen, err := loop.Look(ctx, p.loop, (*replica.Replica).Contacts)
+	seen, err := p.loop.Look(ctx, (*replica.Replica).Contacts)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 )
@@ -54,7 +53,7 @@ func (p *Peers) observe(theirs, answer *startup.Hello, refused error) {
 // warnUnreachable logs a peer that is gone. It may be this member that is cut off, so the
 // line says nothing about the others.
 func (p *Peers) warnUnreachable(name, why string) {
-	cutOff, err := loop.Look(p.life.Ctx, p.loop, (*replica.Replica).LacksMajority)
+	cutOff, err := p.loop.Look(p.life.Ctx, (*replica.Replica).LacksMajority)
 	switch {
 	case err != nil: // the member has ended
 	case !cutOff:

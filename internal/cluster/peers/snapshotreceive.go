@@ -12,7 +12,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/frame"
@@ -114,7 +113,7 @@ func (e transferError) Unwrap() error { return e.error }
 // this member has all of it, which tells the leader.
 func (p *Peers) takeOffer(s *snapshotReceiver) error {
 	meta := s.offer.Message.GetSnapshot().GetMetadata()
-	wanted, err := loop.LookInOrder(p.loop, func(r *replica.Replica) bool { return meta.GetIndex() > r.Status().Commit })
+	wanted, err := p.loop.LookInOrder(func(r *replica.Replica) bool { return meta.GetIndex() > r.Status().Commit })
 	if err != nil {
 		return err
 	}
@@ -135,7 +134,7 @@ func (p *Peers) takeOffer(s *snapshotReceiver) error {
 // hangs it refuses all: the replica may drop them, and their files would fill the disk.
 func (p *Peers) checkOffer(m *raftpb.Message) error {
 	index := m.GetSnapshot().GetMetadata().GetIndex()
-	st, err := loop.LookInOrder(p.loop, (*replica.Replica).Status)
+	st, err := p.loop.LookInOrder((*replica.Replica).Status)
 	switch {
 	case err != nil:
 		return err

@@ -15,7 +15,6 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/cluster/startup"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/command"
@@ -248,7 +247,7 @@ func TestSnapshotWithAnImpossibleConfigurationIsRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBesieged(t)
 			header := b.sendSnapshot(t, 77, confOf(b.node.bootstrap.Identity().NodeID()))
-			if st, err := loop.LookInOrder(b.node.loop, (*replica.Replica).Status); err != nil || st.Commit >= header.Index {
+			if st, err := b.node.loop.LookInOrder((*replica.Replica).Status); err != nil || st.Commit >= header.Index {
 				t.Fatalf("the snapshot was taken: %v %.200s", err, b.node.log.panics())
 			}
 			b.requireService(t)

@@ -6,7 +6,7 @@
 //	l := loop.New(cfg)
 //	go func() { l.Close(l.Run(replicaConfig, network)) }()
 //	f, err := l.Await(ctx, call)
-//	status, err := loop.Look(ctx, l, (*replica.Replica).Status)
+//	status, err := l.Look(ctx, (*replica.Replica).Status)
 //
 // Every call that gets in is answered, even if the member ends or panics.
 package loop

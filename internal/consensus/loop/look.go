@@ -25,17 +25,17 @@ func (l *Loop) Receive(from *Stream, f frame.Frame, size int) bool {
 
 // Look returns what see returns in the loop. The error is ctx's, or ErrClosed; see may
 // still be called then.
-func Look[T any](ctx context.Context, l *Loop, see func(*replica.Replica) T) (T, error) {
+func (l *Loop) Look[T any](ctx context.Context, see func(*replica.Replica) T) (T, error) {
 	do := func(f func(*replica.Replica)) bool { return l.inbox.request(request{f, ctx.Done()}) }
-	return lookBy(ctx, l, do, see)
+	return l.lookBy(ctx, do, see)
 }
 
 // LookInOrder is look after the frames that have arrived.
-func LookInOrder[T any](l *Loop, see func(*replica.Replica) T) (T, error) {
-	return lookBy(context.Background(), l, l.DoInOrder, see)
+func (l *Loop) LookInOrder[T any](see func(*replica.Replica) T) (T, error) {
+	return l.lookBy(context.Background(), l.DoInOrder, see)
 }
 
-func lookBy[T any](ctx context.Context, l *Loop, do func(func(*replica.Replica)) bool, see func(*replica.Replica) T) (T, error) {
+func (l *Loop) lookBy[T any](ctx context.Context, do func(func(*replica.Replica)) bool, see func(*replica.Replica) T) (T, error) {
 	var none T
 	seen := make(chan T, 1)
 	if !do(func(r *replica.Replica) { seen <- see(r) }) {
@@ -54,7 +54,7 @@ func lookBy[T any](ctx context.Context, l *Loop, do func(func(*replica.Replica))
 // FinishTurn returns when the turn that is under way has ended. The network has been told
 // of that turn's changes of the members then. The error is as of look.
 func (l *Loop) FinishTurn(ctx context.Context) error {
-	_, err := Look(ctx, l, func(*replica.Replica) struct{} { return struct{}{} })
+	_, err := l.Look(ctx, func(*replica.Replica) struct{} { return struct{}{} })
 	return err
 }
 
@@ -77,7 +77,7 @@ func (l *Loop) HandOver(limit time.Duration) {
 	defer timer.Stop()
 	for {
 		view := l.Leader()
-		st, err := Look(l.life.Ctx, l, handOver)
+		st, err := l.Look(l.life.Ctx, handOver)
 		if err != nil || !st.HandingOver && st.Lead != 0 {
 			return // it is done, or nobody can take it
 		}

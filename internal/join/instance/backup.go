@@ -6,7 +6,6 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/internal/adapter/logstate"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -38,9 +37,9 @@ func (in *Instance) sendBackup(ctx context.Context, s raftlock.PeerStream, k *kn
 	var export exporter
 	switch { // after an error, the caller tries another voter
 	case k.Recovery.Stopped:
-		export, _ = inTurn(in, in.exportStoppedLog)
+		export, _ = in.inTurn(in.exportStoppedLog)
 	case k.seat != nil && k.seat.loop.IsRunning():
-		export, _ = loop.Look(ctx, k.seat.loop, exportReplica)
+		export, _ = k.seat.loop.Look(ctx, exportReplica)
 	}
 	if export == nil {
 		return false

@@ -283,7 +283,7 @@ func TestLogIsKnownRightAfterAnInstall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWreck(t)
 		plan, in := w.begin(protocol.StepPromise, protocol.StepChoose), w.left[0]
-		log, err := inTurn(in, func() (liverecovery.Log, error) {
+		log, err := in.inTurn(func() (liverecovery.Log, error) {
 			if err := in.install(&protocol.RecoveryStep{Cluster: plan.Cluster}, new(workcopy.Stored)); err != nil {
 				return liverecovery.Log{}, err
 			}

@@ -19,7 +19,7 @@ import (
 // the refusal, into the answer.
 
 // carried is Service.carry for a method that does not wait. Its result is never nil.
-func carried[Q, R any](ctx context.Context, s *Service, method func(context.Context, Q) (*R, error), req Q) (result *R, err error) {
+func (s *Service) carried[Q, R any](ctx context.Context, method func(context.Context, Q) (*R, error), req Q) (result *R, err error) {
 	err = s.carry(ctx, false, func(ctx context.Context) (err error) {
 		result, err = method(ctx, req)
 		return err
@@ -98,7 +98,7 @@ func (s *Service) waitWithin(ctx context.Context, wait time.Duration) time.Durat
 // Release gives a lock back.
 func (s *Service) Release(ctx context.Context, req *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
 	begun := s.clock.Now()
-	result, err := carried(ctx, s, s.locks.Release, &client.ReleaseRequest{
+	result, err := s.carried(ctx, s.locks.Release, &client.ReleaseRequest{
 		LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), Force: req.GetForce(), Reason: req.GetReason(),
 	})
 	refused, err := s.settleGrant(ctx, req, begun, err)
@@ -114,7 +114,7 @@ func (s *Service) Renew(ctx context.Context, req *pb.RenewRequest) (*pb.RenewRes
 	begun := s.clock.Now()
 	ctx, report := callctx.WithReport(ctx)
 	defer tellRecovered(ctx, report)
-	result, err := carried(ctx, s, s.locks.Renew, &client.RenewRequest{
+	result, err := s.carried(ctx, s.locks.Renew, &client.RenewRequest{
 		LockID: req.GetLockId(), ClientID: req.GetClientId(), Version: req.GetVersion(), NewTTL: ttl,
 	})
 	refused, err := s.settleGrant(ctx, req, begun, err)
@@ -204,7 +204,7 @@ func (s *Service) EnqueueWaiter(ctx context.Context, req *pb.EnqueueWaiterReques
 	if err != nil {
 		return nil, err
 	}
-	result, err := carried(ctx, s, s.locks.EnqueueWaiter, &client.EnqueueWaiterRequest{
+	result, err := s.carried(ctx, s.locks.EnqueueWaiter, &client.EnqueueWaiterRequest{
 		LockID: req.GetLockId(), ClientID: req.GetClientId(), Timeout: timeout, Priority: req.GetPriority(), Version: req.GetVersion(),
 	})
 	answer := &pb.EnqueueWaiterResponse{Enqueued: result.Enqueued, Position: result.Position, EstimatedWaitDuration: durationpb.New(result.EstimatedWaitDuration)}
@@ -229,13 +229,13 @@ func (s *Service) CancelWait(ctx context.Context, req *pb.CancelWaitRequest) (*p
 
 // GetBackoffAdvice says how to pace attempts.
 func (s *Service) GetBackoffAdvice(ctx context.Context, req *pb.BackoffAdviceRequest) (*pb.BackoffAdviceResponse, error) {
-	result, err := carried(ctx, s, s.locks.GetBackoffAdvice, &client.BackoffAdviceRequest{LockID: req.GetLockId()})
+	result, err := s.carried(ctx, s.locks.GetBackoffAdvice, &client.BackoffAdviceRequest{LockID: req.GetLockId()})
 	return &pb.BackoffAdviceResponse{Advice: backend.Advice(result)}, err
 }
 
 // GetStatus describes the member.
 func (s *Service) GetStatus(ctx context.Context, req *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
-	result, err := carried(ctx, s, s.locks.GetStatus, &client.GetStatusRequest{
+	result, err := s.carried(ctx, s.locks.GetStatus, &client.GetStatusRequest{
 		IncludeReplicationDetails: req.GetIncludeReplicationDetails(), IncludeMembers: req.GetIncludeMembers(),
 	})
 	s.addProblem(result.Health)

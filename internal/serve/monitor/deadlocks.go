@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/serve/deadlock"
@@ -32,7 +31,7 @@ func (m *Monitor) findDeadlocks() {
 	m.mu.Unlock()
 	var found []*pb.Deadlock
 	if len(waits) > 0 {
-		table, err := loop.Look(m.cfg.Life.Ctx, m.cfg.Loop, func(r *replica.Replica) fsm.View { return r.Table().View() })
+		table, err := m.cfg.Loop.Look(m.cfg.Life.Ctx, func(r *replica.Replica) fsm.View { return r.Table().View() })
 		if err != nil {
 			return
 		}

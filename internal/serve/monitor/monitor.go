@@ -181,7 +181,7 @@ func (m *Monitor) broadcast() {
 	if len(losses)+len(events) == 0 {
 		return
 	}
-	roster, err := loop.Look(m.cfg.Life.Ctx, m.cfg.Loop, (*replica.Replica).KnownMembers)
+	roster, err := m.cfg.Loop.Look(m.cfg.Life.Ctx, (*replica.Replica).KnownMembers)
 	if err != nil {
 		return
 	}

@@ -167,7 +167,7 @@ func (m *Member) awaitUnheard(ctx context.Context) {
 	}
 	_ = m.CatchUp(ctx, "Close") // it only lets the answers arrive that are on their way
 	for ctx.Err() == nil {
-		if open, err := loop.Look(ctx, m.loop, (*replica.Replica).HasUnheard); err != nil || !open {
+		if open, err := m.loop.Look(ctx, (*replica.Replica).HasUnheard); err != nil || !open {
 			return
 		}
 		_ = m.life.Pause(ctx, m.cfg.Tick) // its error is the loop's condition

@@ -12,7 +12,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/base/chans"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
@@ -69,7 +68,7 @@ func (m *Member) report() report {
 	}
 	ctx, cancel := m.life.Clock.WithTimeout(m.life.Ctx, reportLimit)
 	defer cancel()
-	own, err := loop.Look(ctx, m.loop, m.raftReport)
+	own, err := m.loop.Look(ctx, m.raftReport)
 	if err != nil {
 		own.Problem = "the member is stuck, or is closing"
 	}

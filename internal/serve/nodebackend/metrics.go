@@ -6,7 +6,6 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/metrics"
@@ -27,7 +26,7 @@ func (m *Member) Metrics(ctx context.Context) metrics.Member {
 		metrics.Member
 		table fsm.View
 	}
-	seen, err := loop.Look(ctx, m.loop, func(r *replica.Replica) state {
+	seen, err := m.loop.Look(ctx, func(r *replica.Replica) state {
 		s, st := state{Member: counts}, r.Status()
 		r.Measure(&s.Member)
 		s.Running, s.Ready = true, m.notServing(&st) == ""

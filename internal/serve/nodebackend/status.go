@@ -12,7 +12,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/pb"
@@ -30,7 +29,7 @@ func (c *Backend) GetBackoffAdvice(ctx context.Context, req *client.BackoffAdvic
 		return nil, ErrorOf(op, f, nil)
 	}
 	id := req.LockID
-	rep, err := lookFor(ctx, c, op, func(r *replica.Replica) (rep replica.Reply) {
+	rep, err := c.lookFor(ctx, op, func(r *replica.Replica) (rep replica.Reply) {
 		rep.Result.Lock, rep.Now, rep.Usual = r.Table().Peek(id), r.EstimatedTime(), r.Table().UsualHold(id)
 		return rep
 	})
@@ -61,7 +60,7 @@ func (c *Backend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (
 	}
 	var members []*client.MemberStatus
 	if req.IncludeMembers { // first, so that the rest is not a second old
-		roster, err := lookFor(ctx, c, op, (*replica.Replica).KnownMembers)
+		roster, err := c.lookFor(ctx, op, (*replica.Replica).KnownMembers)
 		if err != nil {
 			return nil, err
 		}
@@ -71,7 +70,7 @@ func (c *Backend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (
 		c = c.runningOn()
 	}
 	details := req.IncludeReplicationDetails
-	return lookFor(ctx, c, op, func(r *replica.Replica) *client.ClusterStatus {
+	return c.lookFor(ctx, op, func(r *replica.Replica) *client.ClusterStatus {
 		status := &client.ClusterStatus{
 			RaftStatus: c.member.raftStatus(r), LockStats: lockStats(r), Health: c.member.health(r), Members: members,
 		}
@@ -92,7 +91,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 	var health *client.HealthStatus
 	if why := c.member.loop.WhyNotRunning(); why != "" && c.open.Err() == nil {
 		health = c.member.notStarted(why)
-	} else if seen, err := lookFor(ctx, c, op, c.member.health); err == nil {
+	} else if seen, err := c.lookFor(ctx, op, c.member.health); err == nil {
 		health = seen
 	} else {
 		return &client.HealthStatus{Status: client.HealthStatusNotServing, Message: err.Error()}, err
@@ -106,7 +105,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 
 // lookFor looks at the replica for a call. see may run after the call has returned, so it
 // must not read the caller's request.
-func lookFor[T any](ctx context.Context, c *Backend, op string, see func(*replica.Replica) T) (T, error) {
+func (c *Backend) lookFor[T any](ctx context.Context, op string, see func(*replica.Replica) T) (T, error) {
 	var none T
 	if c.open.Err() != nil {
 		return none, ErrorOf(op, failure.ClientClosed, nil)
@@ -114,7 +113,7 @@ func lookFor[T any](ctx context.Context, c *Backend, op string, see func(*replic
 	if f, err := c.member.loop.AwaitRunning(ctx); f != nil {
 		return none, ErrorOf(op, f, err)
 	}
-	seen, err := loop.Look(ctx, c.member.loop, see)
+	seen, err := c.member.loop.Look(ctx, see)
 	switch {
 	case err == nil:
 		return seen, nil

@@ -43,7 +43,7 @@ MODULES := . $(TOOLS) $(STORES) $(GOCRON) $(TUSD) $(S3ARBITER) $(UPLOADS) $(STRA
 ACTIONLINT := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 
 # The targets that a contributor needs first.
-COMMON := build test lint race long gen help-all help-bench
+COMMON := build quick test lint race long gen help-all help-bench
 
 LIST = awk -F ':.*\#\# ' '/^[a-z0-9-]+:.*\#\# /{printf "  %-14s %s\n", $$1, $$2}'
 
@@ -62,6 +62,10 @@ help-bench: ## list the benchmarks and measurements
 .PHONY: build
 build: ## compile every package
 	$(GO) build ./...
+
+.PHONY: quick
+quick: ## run the short tests of the packages that you have changed, and tests/repo (BASE=commit)
+	scripts/quick.sh $(BASE)
 
 .PHONY: test
 test: test-modules ## run go test ./..., and the tests of the adapters and examples in other modules

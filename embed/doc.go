@@ -34,6 +34,7 @@
 //	}
 //
 // [client.Do] takes locks, and [github.com/raftlock/raftlock/schedule.Run] runs jobs.
+// Package [github.com/raftlock/raftlock] shows a whole service, with fencing, errors and a readiness probe.
 // [First steps] takes a service from a laptop to Kubernetes.
 //
 // # Modes
@@ -54,7 +55,8 @@
 // among the instances.
 //
 // If [Run] does not fit your program, call [Start], which waits until the cluster serves, or [Open],
-// which does not. Then call [Member.Leave] at SIGTERM, and [Member.Close] after your requests and jobs have ended.
+// which does not. Neither reads the environment.
+// Then call [Member.Leave] at SIGTERM, and [Member.Close] after your requests and jobs have ended.
 //
 // # Serving remote clients
 //

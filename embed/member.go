@@ -66,6 +66,8 @@ var _ map[Member]struct{}
 // Open starts an instance without waiting for a quorum. It loads the data directory, opens the
 // listeners, and connects to the other members in the background.
 //
+// Unlike [Run], Open does not read the environment. To use the RAFTLOCK_ variables, call [Config.FillFromEnv] first.
+//
 // Open returns an error if a field of cfg is invalid, which the error names, or if it cannot listen
 // on an address. The error may also wrap [raftlock.ErrLocked], [raftlock.ErrCorrupt],
 // [raftlock.ErrWrongCluster], [raftlock.ErrRemoved] or [raftlock.ErrDiskLost]. If Open fails, it
@@ -79,6 +81,8 @@ func Open(cfg Config) (*Member, error) {
 // arbiter, allow at least 20 s. After a crash of all instances, starts may fail for 90 s. If
 // ctx is done first, the error says what is missing. If the member fails during the wait, Start
 // returns the cause, such as [raftlock.ErrDiskLost]. If Start fails, it leaves nothing open.
+//
+// Unlike [Run], Start does not read the environment. To use the RAFTLOCK_ variables, call [Config.FillFromEnv] first.
 //
 // Start also waits for host names that do not resolve yet, and lists them in its error. This
 // includes the instance's own listen addresses, for which Open fails immediately.

@@ -11,24 +11,21 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// openInvoices opens a database for the examples. They need a SQL driver, which this module does not
-// depend on, so go test only compiles them here. The module tests/stores runs them.
-func openInvoices() *sql.DB {
-	db, err := sql.Open("sqlite", ":memory:") // import _ "modernc.org/sqlite"
+// These examples need a SQL driver, and this module requires none, so that it does not raise the version
+// of yours. So go test only compiles them here. The module tests/stores runs the same text.
+
+// A holder that has lost its lock cannot write after the next holder.
+func ExampleDB_Tx() {
+	ctx := context.Background()
+	db, err := sql.Open("sqlite", ":memory:") // add the import _ "modernc.org/sqlite"
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer db.Close()
 	db.SetMaxOpenConns(1) // each connection would have its own database
 	if _, err := db.Exec("CREATE TABLE invoices (customer TEXT)"); err != nil {
 		log.Fatal(err)
 	}
-	return db
-}
-
-// A holder that has lost its lock cannot write after the next holder.
-func ExampleDB_Tx() {
-	ctx, db := context.Background(), openInvoices()
-	defer db.Close()
 	fenced := fence.NewDB(db, fence.SQLite)
 	if err := fenced.CreateTable(ctx); err != nil {
 		log.Fatal(err)
@@ -54,8 +51,16 @@ func ExampleDB_Tx() {
 
 // A job that is repeated after a crash commits its result only once.
 func ExampleDB_Once() {
-	ctx, db := context.Background(), openInvoices()
+	ctx := context.Background()
+	db, err := sql.Open("sqlite", ":memory:") // add the import _ "modernc.org/sqlite"
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer db.Close()
+	db.SetMaxOpenConns(1) // each connection would have its own database
+	if _, err := db.Exec("CREATE TABLE invoices (customer TEXT)"); err != nil {
+		log.Fatal(err)
+	}
 	fenced := fence.NewDB(db, fence.SQLite)
 	if err := fenced.CreateTable(ctx); err != nil {
 		log.Fatal(err)

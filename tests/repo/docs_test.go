@@ -46,9 +46,23 @@ func TestReadmeOpensWithAProgram(t *testing.T) {
 // TestDocExample checks that the package pages show whole programs that are compiled.
 func TestDocExample(t *testing.T) {
 	t.Chdir(moduleRoot)
-	for page, source := range map[string]string{"doc.go": "examples/service/smallest/main.go", "embed/doc.go": "examples/service/smallest/main.go"} {
+	for page, source := range map[string]string{"doc.go": "examples/service/compact/main.go", "embed/doc.go": "examples/service/smallest/main.go"} {
 		if !strings.Contains(strings.NewReplacer("\n//\t", "\n", "\n//", "\n").Replace(readText(t, page)), program(t, source)) {
 			t.Errorf("%s does not have the program of %s", page, source)
+		}
+	}
+}
+
+// TestExamplesOfFenceAreRun checks that tests/stores, which has a SQL driver, runs the examples of fence.DB as they are shown.
+func TestExamplesOfFenceAreRun(t *testing.T) {
+	t.Chdir(moduleRoot)
+	examples := regexp.MustCompile(`(?ms)^func ExampleDB_\w+(\(\) \{$.*?^\}$)`).FindAllStringSubmatch(readText(t, "fence/example_db_test.go"), -1)
+	if len(examples) == 0 {
+		t.Fatal("fence.DB has no examples")
+	}
+	for _, example := range examples {
+		if !strings.Contains(readText(t, "tests/stores/example_db_test.go"), strings.Replace(example[1], "// Prints:", "// Output:", 1)) {
+			t.Errorf("tests/stores/example_db_test.go does not run this:\n%s", example[0])
 		}
 	}
 }

@@ -11,23 +11,20 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// openInvoices opens a database for the examples, which are copies of those in package fence.
-func openInvoices() *sql.DB {
-	db, err := sql.Open("sqlite", ":memory:") // import _ "modernc.org/sqlite"
+// These are the examples of package fence, whose module has no SQL driver to run them.
+
+// A holder that has lost its lock cannot write after the next holder.
+func Example_tx() {
+	ctx := context.Background()
+	db, err := sql.Open("sqlite", ":memory:") // add the import _ "modernc.org/sqlite"
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer db.Close()
 	db.SetMaxOpenConns(1) // each connection would have its own database
 	if _, err := db.Exec("CREATE TABLE invoices (customer TEXT)"); err != nil {
 		log.Fatal(err)
 	}
-	return db
-}
-
-// A holder that has lost its lock cannot write after the next holder.
-func Example_tx() {
-	ctx, db := context.Background(), openInvoices()
-	defer db.Close()
 	fenced := fence.NewDB(db, fence.SQLite)
 	if err := fenced.CreateTable(ctx); err != nil {
 		log.Fatal(err)
@@ -53,8 +50,16 @@ func Example_tx() {
 
 // A job that is repeated after a crash commits its result only once.
 func Example_once() {
-	ctx, db := context.Background(), openInvoices()
+	ctx := context.Background()
+	db, err := sql.Open("sqlite", ":memory:") // add the import _ "modernc.org/sqlite"
+	if err != nil {
+		log.Fatal(err)
+	}
 	defer db.Close()
+	db.SetMaxOpenConns(1) // each connection would have its own database
+	if _, err := db.Exec("CREATE TABLE invoices (customer TEXT)"); err != nil {
+		log.Fatal(err)
+	}
 	fenced := fence.NewDB(db, fence.SQLite)
 	if err := fenced.CreateTable(ctx); err != nil {
 		log.Fatal(err)

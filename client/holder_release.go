@@ -85,7 +85,10 @@ func (l *holder) tryRelease(ctx context.Context) error {
 		return outcome
 	}
 	err := l.asOwner(ctx, func(ctx context.Context) error {
-		res, err := l.client.Release(earlyrelease.Ask(ctx, earlyRepeats), &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
+		if l.releases().HasRoomForEarly() {
+			ctx = earlyrelease.Ask(ctx, earlyRepeats)
+		}
+		res, err := l.client.Release(ctx, &ReleaseRequest{LockID: l.lockID, ClientID: l.clientID, Version: l.version})
 		res = cmp.Or(res, &ReleaseResult{})
 		return unlessDone("Release", res.Released, res.Error, err)
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
@@ -25,7 +26,7 @@ const (
 type Releases struct {
 	mu      sync.Mutex
 	open    map[any]Work  // nil for a call of Release
-	early   int           // how many of them are an earlyRelease
+	early   atomic.Int32  // how many of them are an earlyRelease; it changes only under mu
 	closing chan struct{} // nil until it is needed
 	awaited chan struct{} // closed when the first Await returns; nil until that begins
 }
@@ -91,15 +92,18 @@ type earlyRelease struct{}
 
 func (earlyRelease) Err() error { return context.Canceled }
 
+// HasRoomForEarly reports whether BeginEarly is worth a try. It is cheap, and true on nil.
+func (r *Releases) HasRoomForEarly() bool { return r == nil || r.early.Load() < maxEarly }
+
 // BeginEarly is Expect for a release that may outlast its caller. It reports false, and notes nothing,
 // if too many do so, or if Await has begun.
 func (r *Releases) BeginEarly(key any) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.early >= maxEarly || r.awaited != nil {
+	if !r.HasRoomForEarly() || r.awaited != nil {
 		return false
 	}
-	r.early++
+	r.early.Add(1)
 	r.expectLocked(key, earlyRelease{})
 	return true
 }
@@ -112,7 +116,7 @@ func (r *Releases) Done(key any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, isEarly := r.open[key].(earlyRelease); isEarly {
-		r.early--
+		r.early.Add(-1)
 	}
 	delete(r.open, key)
 }

@@ -284,6 +284,27 @@ func TestReleaseOutlivesTheLeaderThatOrderedIt(t *testing.T) {
 	}
 }
 
+func TestReleaseOfDoIsRepeatedThroughALongOutage(t *testing.T) {
+	for _, p := range idlingPlaces(t) {
+		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+			distant(c)
+			leader, counted := c.Leader(), &countingReleases{Client: cl}
+			time.Sleep(time.Second)
+			timeOfDo(t, counted, "a")
+			c.Partition([]int{0}, []int{1}, []int{2})
+			time.Sleep(6 * time.Second) // longer than the first attempt may take
+			others := []int{(leader + 1) % 3, (leader + 2) % 3}
+			c.Partition([]int{leader}, others) // they never hear of what that leader has proposed
+			serving(t, c.ClientOn(others[0]))
+			c.Heal()
+			within(t, "the wait for the lock", timeOfDo(t, c.ClientOn(others[0]), "a"), 0, 10*time.Second)
+			if n := counted.releases.Load(); n != 1 && streams(t) {
+				t.Errorf("the wrapper has seen %d releases", n)
+			}
+		})
+	}
+}
+
 // countingReleases counts the calls of Release that have returned. It cancels their contexts, as wrappers do.
 type countingReleases struct {
 	client.Client

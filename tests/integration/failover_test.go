@@ -90,18 +90,33 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-// It keeps no call, because its caller may find another instance that serves.
+// It keeps no call, because its caller may find another instance that serves. The client keeps trying for as
+// long as at a member, unless it has a policy of its own.
 func TestInstanceWithoutAVoteRefusesRemoteCallsInAnOutage(t *testing.T) {
 	all := allPlaces(t)
 	runAt(t, all[len(all)-1], func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		leaderlessFor(c, 10*time.Second)
+		impatient := client.DefaultRetryPolicy()
+		impatient.MaxRetries = 1
+		cl.SetRetryPolicy(impatient)
 		begun := time.Now()
 		for _, err := range everyCall(t.Context(), cl) {
 			wantError(t, err, client.ErrUnavailable, pb.ErrorCode_UNAVAILABLE, "outcome", "not_proposed")
 		}
-		within(t, "the time of a call with its retries", time.Since(begun)/8, time.Second/2, time.Second)
-		c.Heal()
-		timeOfDo(t, cl, "a", client.WithWait(time.Minute))
+		within(t, "the time of a call with one retry", time.Since(begun)/8, 0, time.Second/2)
+
+		cl.SetRetryPolicy(client.DefaultRetryPolicy())
+		begun = time.Now()
+		wantIs(t, client.Do(t.Context(), cl, "a", noWork, client.NoWait()), client.ErrUnavailable)
+		within(t, "the time of a call by default", time.Since(begun), 20*time.Second, 21*time.Second)
+
+		begun = time.Now()
+		wantIs(t, client.Do(limit(t, 2*time.Second), cl, "a", noWork), context.DeadlineExceeded)
+		wantIs(t, client.Do(t.Context(), cl, "a", noWork, client.WithWait(2*time.Second)), client.ErrTimeout)
+		within(t, "a deadline and a wait", time.Since(begun), 4*time.Second, 5*time.Second)
+
+		time.AfterFunc(2*time.Second, c.Heal)
+		timeOfDo(t, cl, "a")
 	})
 }
 

@@ -64,6 +64,21 @@ func TestClientBehindABalancerLeavesAnInstanceThatIsCutOff(t *testing.T) {
 	}
 }
 
+func TestCallOutlastsRedialsThatReachTheSameInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.Deploy(t, 4)
+		roles := byRole(d)
+		b := balancerTo(d, roles[nonVoter])
+		cl := dialBalancer(t, b)
+		check(t, doWithin(time.Second, cl, "before"))
+		d.Partition(roles[nonVoter])
+		time.Sleep(5 * time.Second)
+		serving := addressesOf(d, roles[follower])
+		time.AfterFunc(3*time.Second, func() { b.SetTargets(serving...) })
+		check(t, doWithin(10*time.Second, cl, "after", client.NoWait()))
+	})
+}
+
 func TestClientBehindABalancerDialsOnlyWhenItIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.Deploy(t, 4)

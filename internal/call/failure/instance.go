@@ -8,3 +8,7 @@ const (
 	// DetailTakeover is set while the instance counts down to a takeover, after which it serves.
 	DetailTakeover = "awaits_takeover"
 )
+
+// DetailOutage marks the refusal of a remote call by an instance without a vote that has lost its
+// cluster's leader. A member would have kept that call for some seconds.
+const DetailOutage = "outage"

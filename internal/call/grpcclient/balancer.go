@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // Behind a load balancer, one address leads to many instances, and their own addresses may be out of reach.
@@ -13,6 +14,16 @@ import (
 
 // redialInterval is how often at most refusals make a client dial. In an outage, all clients do that.
 const redialInterval = 2 * time.Second
+
+// outagePatience is how long the default policy lasts at a member without a leader, which keeps each attempt for 5 s.
+const outagePatience = 20 * time.Second
+
+// outlastsOutage reports whether a call goes on although its retries are used up. An instance without
+// a vote refuses at once, so they last for less than a second there, and less than redialInterval.
+func (x *exchange) outlastsOutage(f *failure.Failure) bool {
+	isUsedUp := x.Retries >= x.Policy.MaxRetries && x.Policy.IsDefault()
+	return f.Details[failure.DetailOutage] != "" && isUsedUp && x.Clock.Now().Sub(x.Begun) < outagePatience
+}
 
 // leaveRefusing is for an endpoint whose instance has said that it cannot serve. Unless another endpoint
 // can take the calls, it looks for a better instance at the same address, in the background.

@@ -30,7 +30,7 @@ type Config struct {
 	Life      *lifetime.Lifetime
 	Loop      *loop.Loop
 	Bootstrap *startup.Bootstrap
-	// Boot has the member's name, the configured addresses, its storage and its format.
+	// Boot has the member's name, the configured addresses, and its storage.
 	Boot *startup.Config
 	// Stored is the members as the storage knew them at the start; nil if it knew none.
 	Stored *membership.Roster

@@ -26,7 +26,7 @@ func copyOf(t *testing.T, db arbiter.Store) database {
 
 func TestGetAndLsTellWhatHasBecomeOfInstances(t *testing.T) {
 	db := database{new(arbitertest.Memory)}
-	all := startWithArbiter(t, db, embed.Config{Name: "stays"}, embed.Config{Name: "goes"})
+	all := startWithArbiter(t, db, embed.Config{Name: "stays"}, embed.Config{Name: "goes", LeaveTimeout: 10 * time.Second})
 	for _, m := range all {
 		for lock, opts := range map[string][]client.HoldOption{m.Name(): nil, "shared": {client.Shared()}} {
 			_, err := client.Hold(context.Background(), m.Client(), lock, append(opts, client.WithTTL(10*time.Minute))...)

@@ -33,7 +33,7 @@ func startWithArbiter(t *testing.T, db database, configs ...embed.Config) (all [
 	t.Cleanup(func() { noError(t, os.RemoveAll(home)) })
 	t.Setenv("XDG_CACHE_HOME", home)
 	for _, cfg := range configs {
-		cfg.Arbiter, cfg.ArbiterGrace, cfg.LeaveTimeout, cfg.ListenPeer = db, 10*time.Second, 100*time.Millisecond, "127.0.0.1:0"
+		cfg.Arbiter, cfg.ArbiterGrace, cfg.LeaveTimeout, cfg.ListenPeer = db, 10*time.Second, max(cfg.LeaveTimeout, 100*time.Millisecond), "127.0.0.1:0"
 		m, err := embed.Open(cfg)
 		noError(t, err)
 		t.Cleanup(func() { _ = m.Close() }) // it may take too long on a busy machine

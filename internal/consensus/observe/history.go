@@ -122,7 +122,7 @@ func (r *Recorder) Remember(e *pb.Event) (added bool) {
 	if slices.ContainsFunc(h.events[pb.Event_DEADLOCK], sameCycle) || slices.ContainsFunc(h.events[pb.Event_TAKEOVER], sameEvent) {
 		return false
 	}
-	h.add(e)
+	h.add(proto.CloneOf(e)) // ExplainLoss may change it while the caller sends e to other members
 	return true
 }
 

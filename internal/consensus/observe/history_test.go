@@ -22,6 +22,15 @@ func TestBurstOfExpiriesLeavesOtherEvents(t *testing.T) {
 	}
 }
 
+func TestExplanationLeavesAPublishedEventAlone(t *testing.T) {
+	r, sent := newRecorder(), &pb.Event{Kind: pb.Event_EXPIRY, Holder: "web", Token: 7}
+	r.Remember(sent)
+	r.ExplainLoss(&pb.Loss{Holder: "web", Token: 7})
+	if kept := r.History().Events[0]; sent.Reason != "" || kept.Reason == "" {
+		t.Errorf("the other members get %v, and the history has %v", sent, kept)
+	}
+}
+
 func TestOnlyItsHolderExplainsAnExpiry(t *testing.T) {
 	r := newRecorder()
 	r.ExplainLoss(&pb.Loss{Holder: "before"})

@@ -40,24 +40,19 @@ func (b *blockage) isOver(now int64) bool { return now-b.until > blockageGap }
 // note does nothing for a grant or a release while no waiter has given up.
 func (all *blockages) note(now int64, out *fsm.Outcome) {
 	for i := range out.Waits {
-		switch w, event := &out.Waits[i], &out.Events[i]; {
-		case event.Kind == fsm.Granted:
-			all.noteGrant(event.Lock.ID)
-		case event.Lock.Held() && !isStandby(w.Metadata):
+		if w, event := &out.Waits[i], &out.Events[i]; event.Kind != fsm.Granted && event.Lock.Held() && !isStandby(w.Metadata) {
 			all.noteGivenUp(now, w, &event.Lock)
 		}
 	}
 	for i := 0; len(all.byLock) > 0 && i < len(out.Ends); i++ {
-		if b := all.byLock[out.Ends[i].Lock]; b != nil && b.token == out.Ends[i].Token {
-			delete(all.byLock, out.Ends[i].Lock)
-		}
+		all.noteEnd(&out.Ends[i])
 	}
 }
 
-// noteGrant ends the blockage of a semaphore whose other permits move. Readers that pass do not help a writer.
-func (all *blockages) noteGrant(lock string) {
-	if b := all.byLock[lock]; b != nil && !b.exclusive {
-		delete(all.byLock, lock)
+// noteEnd also ends the blockage of a semaphore whose other permits move. Readers that pass do not help a writer.
+func (all *blockages) noteEnd(end *fsm.End) {
+	if b := all.byLock[end.Lock]; b != nil && (b.token == end.Token || !b.exclusive) {
+		delete(all.byLock, end.Lock)
 	}
 }
 

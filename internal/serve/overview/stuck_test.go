@@ -147,6 +147,13 @@ func TestHarmlessWaitsStayGreen(t *testing.T) {
 			time.Sleep(time.Second)
 			s.repeat(5, 0, do("a", 4*time.Second, client.Permits(1, 2), client.WithWait(5*time.Second)))
 		},
+		"a semaphore that is full only at times, beside a long holder": func(s scene) {
+			s.repeat(1, 0, do("a", time.Hour, client.Permits(1, 2)))
+			time.Sleep(time.Second)
+			s.repeat(1, 6*time.Second, do("a", 4*time.Second, client.Permits(1, 2))) // it never waits
+			time.Sleep(time.Second)
+			s.repeat(1, 9*time.Second, do("a", 0, client.Permits(1, 2), client.WithWait(time.Second)))
+		},
 	} {
 		t.Run(title, func(t *testing.T) {
 			inScene(t, func(s scene) {

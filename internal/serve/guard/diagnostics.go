@@ -30,7 +30,8 @@ func (c *caller) visibleHistory(rights *access.Rights, all *pb.History) *pb.Hist
 		}
 	}
 	for _, e := range all.Events {
-		isOfCluster := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_INSTANCE_LOST || e.Kind == pb.Event_TAKEOVER
+		// Everybody may know who leads, but only administrators see the other instances.
+		isOfCluster := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_TAKEOVER || e.Kind == pb.Event_INSTANCE_LOST && rights.Administer
 		e.Holder, e.Deadlock = c.displayOwner(e.Holder), c.visibleDeadlock(rights, e.Deadlock)
 		if isOfCluster || e.Deadlock != nil || e.LockId != "" && rights.Allow(access.Look, e.LockId) {
 			part.Events = append(part.Events, e)

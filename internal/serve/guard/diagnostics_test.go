@@ -32,7 +32,7 @@ func (*historian) GetHistory(context.Context) (*pb.History, error) {
 		Events: []*pb.Event{
 			{Kind: pb.Event_EXPIRY, LockId: "secret"}, {Kind: pb.Event_FORCED_RELEASE, LockId: "secret"}, {Kind: pb.Event_DEADLOCK, Deadlock: foreign}, {Kind: 99, Reason: "secret"},
 			{Kind: pb.Event_EXPIRY, LockId: "bills/1", Holder: "billing::web"}, {Kind: pb.Event_DEADLOCK, Deadlock: mixed()}, {Kind: pb.Event_LEADER_CHANGE},
-			{Kind: pb.Event_RELEASE_AT_RESTART, LockId: "secret"}, {Kind: pb.Event_INSTANCE_LOST}, {Kind: pb.Event_TAKEOVER},
+			{Kind: pb.Event_RELEASE_AT_RESTART, LockId: "secret"}, {Kind: pb.Event_INSTANCE_LOST, Reason: "secret has died"}, {Kind: pb.Event_TAKEOVER},
 		},
 	}, nil
 }
@@ -55,8 +55,15 @@ func asBilling(t *testing.T, method string) context.Context {
 func TestHistoryHasOnlyLocksThatTheCallerMayLookAt(t *testing.T) {
 	h, err := NewClient(new(historian)).GetHistory(asBilling(t, pb.Diagnostics_GetHistory_FullMethodName))
 	if err != nil || strings.Contains(h.String(), "secret") || strings.Contains(h.String(), "billing::") ||
-		len(h.Contended) != 1 || len(h.Blockages) != 1 || len(h.Events) != 5 || len(h.Deadlocks) != 1 || !h.Deadlocks[0].Partial {
+		len(h.Contended) != 1 || len(h.Blockages) != 1 || len(h.Events) != 4 || len(h.Deadlocks) != 1 || !h.Deadlocks[0].Partial {
 		t.Errorf("the history is %v, and the error %v", h, err)
+	}
+}
+
+func TestAdministratorSeesLostInstances(t *testing.T) {
+	all := &pb.History{Events: []*pb.Event{{Kind: pb.Event_INSTANCE_LOST}}}
+	if h := new(caller).visibleHistory(&access.Rights{Administer: true}, all); len(h.Events) != 1 {
+		t.Errorf("the history is %v", h)
 	}
 }
 

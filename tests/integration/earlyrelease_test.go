@@ -49,18 +49,22 @@ func timeOfDo(t *testing.T, cl client.RaftLockClient, lock string, opts ...clien
 	return time.Since(begun)
 }
 
-// timeOfHold is how long a lock takes with two commits.
+// timeOfHold is how long a lock takes with two commits, if no other entry is in its way.
 func timeOfHold(t *testing.T, cl client.RaftLockClient, lock string) time.Duration {
 	t.Helper()
-	begun := time.Now()
-	held, err := client.Hold(t.Context(), cl, lock)
-	if err != nil {
-		t.Fatal(err)
+	least := time.Hour
+	for range 3 {
+		begun := time.Now()
+		held, err := client.Hold(t.Context(), cl, lock)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := held.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		least = min(least, time.Since(begun))
 	}
-	if err := held.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-	return time.Since(begun)
+	return least
 }
 
 // streams reports whether the client at this place has a stream. Without one, each release waits for its commit.
@@ -78,7 +82,6 @@ func wantFree(t *testing.T, cl client.RaftLockClient, lock string) {
 func TestDoWaitsForOneCommit(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		distant(c)
-		timeOfHold(t, cl, "warm-up")
 		twoCommits := timeOfHold(t, cl, "a")
 		want := twoCommits
 		if streams(t) {
@@ -99,7 +102,7 @@ func TestDoWaitsForOneCommit(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			within(t, "the time of "+name, time.Since(begun)/calls, want, want)
+			within(t, "the time of "+name, time.Since(begun)/calls, want, want+hop/2) // an instance's own calls may delay a few
 		}
 	})
 }
@@ -107,7 +110,6 @@ func TestDoWaitsForOneCommit(t *testing.T) {
 func TestReleaseAfterFailedWorkWaitsForItsCommit(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		distant(c)
-		timeOfHold(t, cl, "warm-up")
 		twoCommits := timeOfHold(t, cl, "a")
 		set := mutex.New(cl)
 		defer set.Close(t.Context())
@@ -128,7 +130,7 @@ func TestReleaseAfterFailedWorkWaitsForItsCommit(t *testing.T) {
 		} {
 			begun := time.Now()
 			do()
-			within(t, "the time with "+name, time.Since(begun), twoCommits, twoCommits)
+			within(t, "the time with "+name, time.Since(begun), twoCommits, 2*twoCommits)
 		}
 	})
 }

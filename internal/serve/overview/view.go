@@ -111,7 +111,9 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: m.Warnings,
 			Disk: m.DiskLatency.Seconds(), Version: m.Version,
 		}
-		if m.LagKnown {
+		// A leader that has never heard from a member counts its whole log, which begins at a huge index.
+		isUnheard := !m.Answers && status.RaftStatus != nil && m.Lag >= status.RaftStatus.CommitIndex
+		if m.LagKnown && !isUnheard {
 			member.Lag = &m.Lag
 		}
 		c.Members = append(c.Members, member)

@@ -38,3 +38,13 @@ func TestFollowerShowsTheLagOfAMemberThatIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestLagOfAFormerLeaderThatIsDownIsUnknown(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.Crash(s.leader)
+		time.Sleep(5 * time.Second)
+		if m := s.read("").Members[s.leader]; m.Answers || m.Lag != nil {
+			s.Errorf("the member that is down: %+v", m)
+		}
+	})
+}

@@ -168,6 +168,18 @@ func (e *endpoint) pingLane(p *pinger) lane {
 	return lanePassing
 }
 
+// reportSilent marks a member that has fallen silent. The client may know its address under a second name,
+// as a DNS record and as the leader. But if new connections to that address serve, only those of e are dead.
+func (c *Client) reportSilent(e, serves *endpoint) {
+	now := c.clock.Now()
+	e.health.report(silent, now)
+	for _, other := range c.pool.snapshot() {
+		if other.addr == e.addr && serves.addr != e.addr {
+			other.health.report(silent, now)
+		}
+	}
+}
+
 // keepPinging pings a member until nobody waits there.
 func (c *Client) keepPinging(e *endpoint, p *pinger) {
 	if !c.Calls.Begin() {
@@ -192,7 +204,7 @@ func (c *Client) keepPinging(e *endpoint, p *pinger) {
 			better = nil // something has got ahead of the ping; the next one decides
 		}
 		if better != nil {
-			e.health.report(silent, c.clock.Now())
+			c.reportSilent(e, better)
 			e.pingMu.Lock()
 			e.endPings(p, silence{better})
 			e.pingMu.Unlock()

@@ -147,7 +147,9 @@ func checkWhoStoresTheToken(t *testing.T, s *shop) {
 
 // checkNewNames gives each request a lock of its own, with consecutive names, as for new orders.
 func checkNewNames(t *testing.T, s *shop) {
-	const requests = 160
+	// The rows must fit into one page of InnoDB, which holds those of 142 names. A page split turns a neighbour's
+	// lock on its row into a gap lock, and a call that meets this rightly queues.
+	const requests = 120
 	var last atomic.Int64
 	inParallel(func(int) {
 		for n := last.Add(1); n <= requests; n = last.Add(1) {

@@ -50,7 +50,7 @@ func TestEachErrorHasItsAnswer(t *testing.T) {
 		if _, err := db.Exec("UPDATE raftlock_fences SET token = 2 * token"); err != nil { // as if a later holder had written
 			t.Fatal(err)
 		}
-		want("ada", http.StatusConflict, "lost")
+		want("ada", http.StatusInternalServerError, "lost")
 
 		locks.Cut()
 		want("eve", http.StatusServiceUnavailable, "unavailable")

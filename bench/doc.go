@@ -21,7 +21,7 @@
 //
 // # Systems
 //
-//   - raftlock with Join: three instances with a secret, as in the README. The workers call
+//   - raftlock with Join: three instances with a secret and TLS. The workers call
 //     Member.Client. Under load, they pay for TLS, and for a client that can move each call to
 //     another member.
 //   - The fleet: the same cluster, and a remote client for each worker, up to 256 clients.

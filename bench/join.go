@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
-// startJoined starts instances as the README does: with Join and a secret. The leader comes first.
+// startJoined starts instances with Join and a secret. The leader comes first.
 func startJoined(ctx context.Context, in *instance) ([]*embed.Member, error) {
 	return startJoinedWith(ctx, in, secret.New())
 }

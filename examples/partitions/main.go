@@ -6,7 +6,8 @@
 //	curl --data hello localhost:8080/partitions/7
 //	curl localhost:8080/partitions/7/events
 //
-// Several instances need the variables of README.md. Give each an ADDR at which the others reach it.
+// Several instances need a mode, such as Join with the variables in docs/guides/other-setups.md.
+// Give each an ADDR at which the others reach it.
 package main
 
 import (

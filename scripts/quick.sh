@@ -7,7 +7,8 @@ cd "$(dirname "$0")/.."
 : "${GO:=go}"
 
 base=${1:-$(git rev-parse --quiet --verify origin/HEAD || echo HEAD)}
-changed=$(git diff --name-only --no-renames --merge-base "$base" -- && git ls-files --others --exclude-standard)
+git=(git -c core.quotePath=false)
+changed=$("${git[@]}" diff --name-only --no-renames --merge-base "$base" -- && "${git[@]}" ls-files --others --exclude-standard)
 
 # package_of prints the directory whose tests cover a file. It prints nothing for docs and scripts.
 package_of() {

@@ -64,7 +64,6 @@ func TestGrantForTheDefaultTTLThatWaitedForALeaderKeepsItsTime(t *testing.T) {
 // grantAtFollower returns a client in process at a follower, and releases the lock "l" in a
 // second. A wait of that client gets the grant, and then reads its end. That is when then runs.
 func (s *served) grantAtFollower(then func()) client.Client {
-	time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 	held, leader := s.holdLock(), s.Leader()
 	follower := (leader + 1) % 3
 	s.Delay(leader, follower, 20*time.Millisecond, 0)
@@ -118,7 +117,6 @@ func TestLongWaitOfAHandleRunsOnAfterItsClientIsClosed(t *testing.T) {
 // leaderlessAtTheGrant returns a client whose wait for the lock "l" is granted in ten seconds.
 // Before it can read the grant's end, the leader dies. There is no other for the given time.
 func (s *served) leaderlessAtTheGrant(outage time.Duration) client.Client {
-	time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 	held, leader := s.holdLock(), s.Leader()
 	time.AfterFunc(10*time.Second, func() {
 		_, _ = s.Node(leader).Client().Release(s.t.Context(), &client.ReleaseRequest{LockID: "l", ClientID: "holder", Version: held.Version})

@@ -107,7 +107,6 @@ func TestHandleDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
 // An outage makes Hold give up a share. Afterwards the next share fits beside it, and ends the wait.
 func TestShareThatWasGivenUpIsReleasedAfterTheWait(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
-		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 		c := s.Client()
 		m := newMachine(c)
 		m.onRenew(func(context.Context, *client.RenewRequest) (*client.RenewResult, error) {

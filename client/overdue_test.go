@@ -17,7 +17,6 @@ import (
 // A reader has got its share, but the answer is late. A second reader joins meanwhile.
 func TestLateShareIsNotNamedAsTheHolder(t *testing.T) {
 	bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 		m := newMachine(c.Client())
 		m.onAcquire(func(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 			_, _ = m.RaftLockClient.Acquire(ctx, req)
@@ -53,7 +52,6 @@ func TestEarlierDeadlineNamesTheHolderWithEachClient(t *testing.T) {
 func TestLateAnswerNamesAnOlderShareOnlyIfThereWasNoRoom(t *testing.T) {
 	for others, want := range map[int]bool{1: false, 2: true} {
 		bubble(t, func(t *testing.T, c *testcluster.Cluster) {
-			time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 			for range others {
 				defer mustHold(t, c.Client(), "a", client.Permits(1, 2)).Release(t.Context())
 			}
@@ -115,7 +113,6 @@ func TestTimeoutNamesTheHolderAfterAnElection(t *testing.T) {
 func TestTimeoutBehindAnOwnShareIsNoOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.New(t, 3)
-		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 		cl := c.Client()
 		for _, id := range []string{"me", "web-2"} {
 			req := &client.AcquireRequest{LockID: "a", ClientID: id, RequestID: "r", TTL: time.Hour, Weight: 1, Limit: 2}

@@ -123,7 +123,6 @@ func TestRepeatedCancelOfAWaitThatGotTheLock(t *testing.T) {
 // when the table has room again.
 func TestWaitEndsAtAFullTableAfterALostAnswer(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
-		time.Sleep(2 * time.Second) // a new cluster begins with the oldest format
 		s.holdLock()
 		must[*client.EnqueueResult](t)(s.Client().EnqueueWaiter(t.Context(), &client.EnqueueWaiterRequest{LockID: "l", ClientID: "first"}))
 		err := client.Do(t.Context(), s.failingOnce(true, errAnswerLost), "l", never(t), client.WithWait(5*time.Second))

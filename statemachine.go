@@ -9,7 +9,7 @@ import (
 
 // This file holds the lock table, which is the state machine that each member builds from the raft log, and the
 // commands that change it. waitqueue.go has the waiters. The files statemachine_*.go have the locks, their grants,
-// expiry, deduplication, quotas, reads and snapshots. Package internal/model/locktable specifies each rule.
+// expiry, deduplication, quotas, reads, an index and snapshots. Package internal/model/locktable specifies each rule.
 //
 // A log entry is a batch of commands. The leader adds a timestamp in cluster time, which is a monotonic clock that
 // stops while there is no leader. The table has no other clock. The life of a lock is:
@@ -90,6 +90,7 @@ type table struct {
 	// Derived.
 	timers    timerHeap     // when grants and waiters expire
 	freeLocks freeLockQueue // released locks, oldest first
+	work      workIndex     // the locks of jobs, groups and elections
 	held      int           // locks with a holder
 	contested int           // locks with a waiter
 
@@ -119,7 +120,7 @@ type table struct {
 func NewStateMachine() fsm.Machine { return newTable() }
 
 func newTable() *table {
-	return &table{locks: newLockTree(), shares: newShareSet(), queue: newWaitQueue(), finished: newFinishedRequests()}
+	return &table{locks: newLockTree(), shares: newShareSet(), queue: newWaitQueue(), finished: newFinishedRequests(), work: newWorkIndex()}
 }
 
 // hasRule reports whether a rule applies to the format of the current entry.

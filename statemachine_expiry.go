@@ -409,6 +409,7 @@ func (t *table) dropOldestFree() {
 	first := *t.freeLocks.first()
 	t.freeLocks.remove(first.order)
 	t.locks.drop(first.id)
+	t.work.drop(first.id)
 }
 
 // A burst is a very large number of timers at about the same time. A leader change causes one, because it detaches all

@@ -115,6 +115,7 @@ func (t *table) addGrant(l *openLock, with grantSpec) *lockRecord {
 	g.version, g.end, g.since = t.lastToken, with.end, t.wall
 	g.options, g.flags = with.options, with.flags
 	l.exists, l.modified = true, t.wall
+	t.work.note(g)
 	t.saveGrant(l, g)
 	return g
 }

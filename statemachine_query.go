@@ -21,7 +21,7 @@ const (
 	listedWaiters = 10_000
 )
 
-// tableView is a read-only copy of a table at one entry, without the derived state. Any goroutine may read it.
+// tableView is a read-only copy of a table at one entry. Any goroutine may read it.
 type tableView struct {
 	now       command.Time
 	lastToken int64
@@ -32,6 +32,11 @@ type tableView struct {
 	shares    shareTree
 	queue     waiterTree
 	finished  requestTree
+
+	// Of the derived state, it has only what listings use.
+	work    workIndex
+	held    int
+	overdue bool // held may count grants that are due
 }
 
 // clone takes microseconds at any size, because the btrees copy their nodes only when those are changed.
@@ -39,6 +44,7 @@ func (t *table) clone() *tableView {
 	return &tableView{
 		now: t.now, lastToken: t.lastToken, lastSeq: t.lastSeq, freeCount: t.freeCount, hash: t.Hash(),
 		locks: t.locks.clone(), shares: t.shares.tree.clone(), queue: t.queue.tree.clone(), finished: t.finished.tree.clone(),
+		work: t.work.clone(), held: t.held, overdue: t.overdue(),
 	}
 }
 
@@ -246,6 +252,13 @@ func matchesAll(f *fsm.Filter) bool {
 		!f.OnlyHeld && !f.OnlyContested && !f.HasBefore && !f.HasAfter && len(f.Metadata) == 0 && len(f.Tokens) == 0 && f.Visible == nil
 }
 
+// matchesAllHeld reports whether the held locks meet the filter, and no others.
+func matchesAllHeld(f fsm.Filter) bool {
+	onlyHeld := f.OnlyHeld
+	f.OnlyHeld = false
+	return onlyHeld && matchesAll(&f)
+}
+
 func matches(f *fsm.Filter, l *command.Lock) bool {
 	held := l.Held()
 	switch {
@@ -302,6 +315,9 @@ func (v *tableView) List(q *fsm.Query) fsm.Page {
 		v.locks.from(q.StartAfter, s.visit)
 		return s.page
 	}
+	if !s.counted && !v.overdue && matchesAllHeld(s.filter) {
+		s.counted, s.page.Total = true, v.held
+	}
 	prefix := literalPrefix(s.filter.ID)
 	from := prefix
 	if s.counted {
@@ -310,6 +326,8 @@ func (v *tableView) List(q *fsm.Query) fsm.Page {
 	walk := v.locks.from
 	if s.filter.OnlyContested {
 		walk = v.contestedFrom
+	} else if v.indexHelps(&s.filter) {
+		walk = v.indexedFrom
 	}
 	walk(from, func(l *lockRecord) bool {
 		return strings.HasPrefix(l.id, prefix) && s.visit(l)

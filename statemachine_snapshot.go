@@ -300,6 +300,7 @@ func (t *table) loadLock(l lockRecord) {
 		t.freeLocks.queue = append(t.freeLocks.queue, freeLock{id: l.id, order: uint64(l.since), end: l.end})
 	}
 	t.locks.load(&l)
+	t.work.note(&l)
 }
 
 // loadShare adds a grant other than the first to a table that is being loaded.
@@ -307,6 +308,7 @@ func (t *table) loadShare(g lockRecord) {
 	g.timerAt = g.end
 	t.timers.append(timer{end: g.end, kind: endHeld, lock: g.id, number: uint64(g.version)})
 	t.shares.put(&g)
+	t.work.note(&g)
 }
 
 // loadWaiter puts a waiter into a table that is being loaded.

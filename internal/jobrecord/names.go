@@ -11,7 +11,7 @@ import (
 // Records and controls have suffixes of one length. So one pattern without * finds both, and
 // both fit the longest name.
 const (
-	stem         = ":job"
+	stem         = input.JobStem
 	infix        = stem + ":"
 	controlInfix = stem + "-"
 	randomChars  = 16

@@ -34,6 +34,9 @@ const (
 
 	// DoneSuffix ends the name of the lock that records a job's success. It is meant to expire.
 	DoneSuffix = ":done"
+
+	// JobStem follows a job's name in the names of the locks that store its state.
+	JobStem = ":job"
 	// JobOwner is the ClientID of the locks that store the state of scheduled jobs.
 	JobOwner = "schedule"
 	// TakeoverOwner holds the locks that wait after a takeover. No work runs under its grants, so their tokens mean nothing.

@@ -1,6 +1,10 @@
 package fsm
 
 import (
+	"slices"
+	"strings"
+
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
 )
 
@@ -37,6 +41,13 @@ type Filter struct {
 	Visible func(id string) bool
 	// OwnerName is the caller's name for an owner, which Owner must match. nil keeps the name.
 	OwnerName func(owner string) string
+}
+
+// IsWork reports whether a grant may belong to a job, a group or an election. If it accepts the
+// ID and the Metadata of a Filter, it also accepts each grant that meets that filter.
+func IsWork(id string, m command.Metadata) bool {
+	isOfJob := strings.HasSuffix(id, input.DoneSuffix) && strings.Contains(id, input.JobStem)
+	return isOfJob || input.IsGroupLock(id) || slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == input.LeadKey })
 }
 
 // Page is what a listing answers.

@@ -3,6 +3,7 @@ package overview_test
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -44,14 +45,21 @@ func TestViewReadsNoMoreForLocksThatNobodyWaitsFor(t *testing.T) {
 }
 
 func BenchmarkView(b *testing.B) {
-	for _, held := range []int{0, 100, 3000} {
+	for _, held := range []int{0, 100, 3000, 100_000} {
 		b.Run(fmt.Sprint(held, " held"), func(b *testing.B) {
 			locks := testcluster.New(b, 1).Client()
-			for i := range held {
-				if _, err := locks.Acquire(b.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "fleet", TTL: time.Hour}); err != nil {
-					b.Fatal(err)
-				}
+			const callers = 100
+			var filling sync.WaitGroup
+			for first := range callers {
+				filling.Go(func() {
+					for i := first; i < held && !b.Failed(); i += callers {
+						if _, err := locks.Acquire(b.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "fleet", TTL: time.Hour}); err != nil {
+							b.Error(err)
+						}
+					}
+				})
 			}
+			filling.Wait()
 			b.ReportAllocs()
 			from := &metered{Source: locks}
 			for b.Loop() {

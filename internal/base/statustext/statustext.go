@@ -9,6 +9,7 @@ import (
 const (
 	TwoClusters  = "the addresses behind Join lead to two clusters"
 	Change       = "a change of the voters is waiting: "
+	LastChange   = "the last change was to "
 	ArbiterFails = "cannot use the arbiter: "
 	// FewVoters is from each voter, unless a third voter or an arbiter covers a failure.
 	FewVoters = "with fewer than three voters"

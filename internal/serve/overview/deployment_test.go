@@ -63,6 +63,29 @@ func TestInstanceThatDiesLeavesOneEvent(t *testing.T) {
 	}
 }
 
+func TestDeadMemberIsAFindingButNoFaultOfTheLeader(t *testing.T) {
+	inDeployment(t, 4, func(t *testing.T, d *testcluster.Deployment) {
+		time.Sleep(5 * time.Second)
+		leader, dead := byRole(d)[0], byRole(d)[1]
+		d.Kill(dead)
+		var v overview.View
+		for range 10 {
+			time.Sleep(2 * time.Second)
+			v = overview.Read(t.Context(), leader.Client(), "")
+			if slices.ContainsFunc(v.Members, func(m overview.Member) bool { return len(m.Warnings) > 0 }) {
+				t.Fatalf("a healthy member has a warning: %+v", v.Members)
+			}
+		}
+		if len(v.Members) != 3 || !finds(v, "the last change was to") {
+			t.Errorf("after the removal: %+v %v", v.Members, v.Findings)
+		}
+		time.Sleep(time.Minute)
+		if v = overview.Read(t.Context(), leader.Client(), ""); v.State != overview.OK {
+			t.Errorf("a minute later: %v", v.Findings)
+		}
+	})
+}
+
 func TestRolloutAndGracefulRestartLoseNoInstance(t *testing.T) {
 	inDeployment(t, 4, func(t *testing.T, d *testcluster.Deployment) {
 		for _, old := range d.Instances() {

@@ -2,9 +2,12 @@ package overview
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
@@ -108,7 +111,7 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 	}
 	for _, m := range status.Members {
 		member := Member{
-			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: m.Warnings,
+			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: ownWarnings(m.Warnings),
 			Disk: m.DiskLatency.Seconds(), Version: m.Version,
 		}
 		// A leader that has never heard from a member counts its whole log, which begins at a huge index.
@@ -128,6 +131,13 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 		c.Members = append(c.Members, self)
 	}
 	return c
+}
+
+// ownWarnings leaves out what a leader says about changes of the voters. That is a finding about the cluster, and no fault of the leader.
+func ownWarnings(notes []string) []string {
+	return slices.DeleteFunc(slices.Clone(notes), func(note string) bool {
+		return strings.HasPrefix(note, statustext.Change) || strings.HasPrefix(note, statustext.LastChange)
+	})
 }
 
 func seconds(d time.Duration) float64 { return float64(max(0, d).Milliseconds()) / 1000 }

@@ -128,6 +128,11 @@ func (v *View) judgeLocks(outage *arbiterOutage) {
 		}
 		return
 	}
+	if failure := v.History.failure; failure != "" && !outage.tells(failure) {
+		f := warning("%s", failure)
+		f.Advice = []string{"Recent events are missing, and this check misses deadlocks, and stuck locks whose callers give up. If that lasts, ask another instance."}
+		v.add(f)
+	}
 	for _, d := range v.History.Deadlocks {
 		f := warning("%s", d.Text)
 		if i := slices.IndexFunc(v.Locks, func(l Lock) bool { return d.holds(l.Name) }); i >= 0 {

@@ -77,9 +77,13 @@ type latestHistory struct {
 	latest atomic.Pointer[History]
 }
 
-func (h *latestHistory) follow(ctx context.Context, from Source, s search) {
+func (h *latestHistory) readFirst(ctx context.Context, from Source, s search) {
 	h.latest.Store(new(readHistory(ctx, from, s.findsPast)))
 	close(h.known)
+}
+
+func (h *latestHistory) follow(ctx context.Context, from Source, s search) {
+	h.readFirst(ctx, from, s)
 	for pause(ctx, 2*refresh, nil); ctx.Err() == nil; pause(ctx, 2*refresh, nil) {
 		h.latest.Store(new(readHistory(ctx, from, s.findsPast)))
 	}

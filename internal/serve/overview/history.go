@@ -35,6 +35,7 @@ type History struct {
 	Notes []string `json:"notes,omitempty"`
 
 	blockages []*pb.Blockage // all of them, the longest first
+	failure   string         // the note that says why it cannot be read
 }
 
 // Contention is a pb.Contention.
@@ -100,7 +101,8 @@ func readHistory(ctx context.Context, from Source, matches filter) History {
 	defer cancel()
 	all, err := source.GetHistory(ctx)
 	if err != nil {
-		return History{Notes: []string{"The history cannot be read: " + reason(err)}}
+		failure := "The history cannot be read: " + reason(err)
+		return History{Notes: []string{failure}, failure: failure}
 	}
 	return historyOf(all, matches)
 }

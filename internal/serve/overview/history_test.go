@@ -24,6 +24,26 @@ type withHistory struct {
 
 func (s withHistory) GetHistory(context.Context) (*pb.History, error) { return s.history, nil }
 
+type withoutHistory struct{ overview.Source }
+
+func (withoutHistory) GetHistory(ctx context.Context) (*pb.History, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestHistoryThatCannotBeReadIsAWarning(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.hold("invoices", "web-1", time.Hour, 0)
+		v := overview.Read(s.Context(), withoutHistory{s.Node(s.viewer).Client()}, "")
+		if v.State != overview.Warning || !finds(v, "The history cannot be read") || !finds(v, "events are missing") || len(v.Locks) != 1 {
+			s.Errorf("%s: %v, with the locks %v", v.State, v.Findings, v.Locks)
+		}
+		if v := s.read(""); v.State != overview.OK {
+			s.Errorf("with a history: %v", v.Findings)
+		}
+	})
+}
+
 func TestSearchFindsHistoryBeyondTheLimits(t *testing.T) {
 	cycle := &pb.Deadlock{Links: []*pb.Deadlock_Link{{LockId: "ledger", WaitsFor: "stock"}, {LockId: "stock", WaitsFor: "ledger"}}}
 	all := &pb.History{Deadlocks: []*pb.Deadlock{cycle}}

@@ -32,14 +32,14 @@ type Source interface {
 // or a holder, or a pattern for the whole of it if it has * or ?. Its case and outer spaces do not matter.
 func Read(ctx context.Context, from Source, search string) View {
 	s := newSearch(search)
-	history := sync.OnceValue(func() History { return readHistory(ctx, from, s.findsPast) })
+	history := &latestHistory{known: make(chan struct{})}
 	var table Table
 	var listing sync.WaitGroup
-	listing.Go(func() { table = readTable(ctx, from, s, history) })
-	listing.Go(func() { history() })
+	listing.Go(func() { table = readTable(ctx, from, s, history.get) })
+	listing.Go(func() { history.readFirst(ctx, from, s) })
 	cluster := readCluster(ctx, from)
 	listing.Wait()
-	return judge(cluster, table, history())
+	return judge(cluster, table, history.get())
 }
 
 func readCluster(ctx context.Context, from Source) Cluster {

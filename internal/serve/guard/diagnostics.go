@@ -31,9 +31,12 @@ func (c *caller) visibleHistory(rights *access.Rights, all *pb.History) *pb.Hist
 	}
 	for _, e := range all.Events {
 		// Everybody may know who leads, but only administrators see the other instances.
-		isOfCluster := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_TAKEOVER || e.Kind == pb.Event_INSTANCE_LOST && rights.Administer
+		isPublic := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_TAKEOVER
+		seesInstance := e.Kind == pb.Event_INSTANCE_LOST && rights.Administer
+		seesLock := e.LockId != "" && rights.Allow(access.Look, e.LockId)
 		e.Holder, e.Deadlock = c.displayOwner(e.Holder), c.visibleDeadlock(rights, e.Deadlock)
-		if isOfCluster || e.Deadlock != nil || e.LockId != "" && rights.Allow(access.Look, e.LockId) {
+		seesDeadlock := e.Deadlock != nil
+		if isPublic || seesInstance || seesLock || seesDeadlock {
 			part.Events = append(part.Events, e)
 		}
 	}

@@ -49,8 +49,14 @@ func (s search) isFor(name string) bool {
 // findsClient skips the random part of an ID, in which a short word occurs by chance.
 func (s search) findsClient(id string) bool {
 	const pastedID = 16
-	return s.finds(id) && (len(s.text) >= pastedID || s.finds(diagnostics.ProcessOf(id))) ||
-		s.pattern != nil && s.finds(diagnostics.ShortName(id))
+	if s.finds(id) {
+		isPasted, findsProcess := len(s.text) >= pastedID, s.finds(diagnostics.ProcessOf(id))
+		if isPasted || findsProcess {
+			return true
+		}
+	}
+	isPattern := s.pattern != nil // it must match a whole name, and the page shows the short one
+	return isPattern && s.finds(diagnostics.ShortName(id))
 }
 
 // findsPast chooses the rows of the history.

@@ -20,6 +20,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/schedule"
 )
 
@@ -76,10 +77,13 @@ func (b *browser) click(selector string) {
 	b.eval("document.querySelector('" + selector + "').click()")
 }
 
+// pagePoll is longer than the interval of eventually, because each question costs Chromium processor time.
+const pagePoll = 100 * time.Millisecond
+
 // awaitTrue waits until a JavaScript expression holds.
 func (b *browser) awaitTrue(expression string) {
 	b.t.Helper()
-	eventually(b.t, expression, func() bool { return b.eval(expression) == "true" })
+	testwait.Until(b.t, patience, pagePoll, expression, func() bool { return b.eval(expression) == "true" })
 }
 
 // awaitOld waits until the page has the last known data, greyed and with its time.
@@ -114,28 +118,28 @@ func TestPageKeepsOldDataInAnOutageBehindALoginAndNginx(t *testing.T) {
 	b.await("#jobs .name", "report")
 	stopJobs()
 	const isLive = `document.querySelector(".old") === null && document.title.startsWith("Locks work") && document.querySelector("#held").innerText === "1"`
-	b.awaitTrue(isLive)
+	// On a busy host, the next view may lack its counts. So one script sees that the page is live, and stops it.
+	whenLive := func(action string) { b.awaitTrue(isLive + " && (" + action + ", true)") }
 
 	t.Log("a hidden or paused page does not look live")
-	setHidden := func(hidden bool) {
-		b.eval(fmt.Sprintf(`(Object.defineProperty(document, "hidden", {value: %t, configurable: true}), document.dispatchEvent(new Event("visibilitychange")))`, hidden))
+	setHidden := func(hidden bool) string {
+		return fmt.Sprintf(`(Object.defineProperty(document, "hidden", {value: %t, configurable: true}), document.dispatchEvent(new Event("visibilitychange")))`, hidden)
 	}
-	setHidden(true)
+	whenLive(setHidden(true))
 	b.awaitTrue(`document.title.startsWith("Not live")`)
 	b.awaitOld()
-	setHidden(false)
-	b.awaitTrue(isLive)
-	b.click("#pause")
+	b.eval(setHidden(false))
+	whenLive(`document.querySelector("#pause").click()`)
 	b.awaitTrue(`document.title.startsWith("Paused") && document.querySelector("#verdict").dataset.state === "unknown"`)
 	b.awaitOld()
 
 	t.Log("an outage outlasts a pause, and a stream")
 	noError(t, errors.Join(f.members[1].Close(), f.members[2].Close()))
+	begun, before := time.Now(), host.streams.Load()
 	b.click("#pause")
 	b.await("#summary", "Locks do not work at n1")
 	b.awaitOld()
-	before := host.streams.Load()
-	eventually(t, "the next stream", func() bool { return host.streams.Load() > before })
+	testwait.Until(t, patience, pagePoll, "a second stream, after 10 s", func() bool { return host.streams.Load() >= before+2 && time.Since(begun) > 10*time.Second })
 	b.eval(`document.title = ""`)
 	b.awaitTrue(`document.title.startsWith("Locks do not work at n1")`)
 	b.awaitOld()
@@ -146,7 +150,7 @@ func TestPageKeepsOldDataInAnOutageBehindALoginAndNginx(t *testing.T) {
 		summary string
 	}{{401, "Log in again"}, {403, "access was refused"}, {302, "Log in again"}, {503, "turned away"}} {
 		host.refusal.Store(c.status)
-		setHidden(false)
+		b.eval(setHidden(false))
 		b.await("#summary", c.summary)
 		b.awaitOld()
 	}

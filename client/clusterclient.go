@@ -76,11 +76,17 @@ func (c *clusterClient) callLock(ctx context.Context, op string, fault *input.Fa
 		owned.Strings(&request.LockID, &request.ClientID)
 	}
 	hedge := op == "Renew" && callctx.OptionsOf(ctx).Only != nil // it is no call of its own
-	f := c.InvokeLock(ctx, grpcclient.Options{Quiet: hedge}, request, answer)
+	f := c.InvokeLock(ctx, grpcclient.Options{Quiet: hedge, EndsFirst: endsFirst(ctx, request.Wait)}, request, answer)
 	if !hedge {
 		c.metrics.ended(op, f == nil, answer.Total)
 	}
 	return f
+}
+
+// endsFirst reports whether an Acquire ends as soon as Close begins. A hold checks its grant itself,
+// and work under a lock may be what Close waits for.
+func endsFirst(ctx context.Context, waits bool) bool {
+	return waits && callctx.OptionsOf(ctx).Request == nil && ctx.Value(workKey{}) == nil
 }
 
 // refuse returns the failure of a request that has a fault, and counts it. It returns nil if the call goes on.
@@ -122,6 +128,7 @@ func (c *clusterClient) Leases() *callctx.Leases { return c.leases }
 
 // Close first waits for the releases that are due, as the Close of a member does.
 func (c *clusterClient) Close() error {
+	c.BeginClose()
 	c.releases.Await(nil)
 	return c.Client.Close()
 }

@@ -71,7 +71,7 @@ func (c *clusterClient) acquire(ctx context.Context, req *AcquireRequest, answer
 		result.Acquired, result.Lock = true, lockOf(&answer.Grant, answer.Sent)
 		result.Remaining = c.confirm(ctx, result.Lock, &answer.Grant, req.Wait, answer.Timing)
 		switch {
-		case req.RequestID != "" && c.IsClosed():
+		case req.RequestID != "" && (c.IsClosed() || c.IsClosing() && endsFirst(ctx, req.Wait)):
 			f = failure.ClientClosed.StillUnknown()
 		case req.RequestID != "" && ctx.Err() != nil:
 			f = failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)

@@ -19,6 +19,7 @@ type grant struct {
 	wrapped  bool // see verify; never with Keep, whose callers enter without a call
 	since    time.Time
 	wanted   <-chan struct{} // nil if the grant is for one use
+	closing  <-chan struct{} // closed when the Close of its client begins; nil if the grant is for one use
 	released func()          // tells the Set; it may be called again
 	lookedAt int             // uses at the last answer to its keeper, which alone needs this
 
@@ -35,10 +36,10 @@ func (s *Set) newGrant(r *request, held *client.Held) *grant {
 	if g.wrapped { // until a caller enters, only these values are known to name its lock
 		r.ctx.lender.Store(r.ctx.starter)
 	}
-	if s.keeps(r.entry) {
-		g.wanted = held.Wanted()
-	}
 	releases := callctx.ReleasesOf(held.Context())
+	if s.keeps(r.entry) {
+		g.wanted, g.closing = held.Wanted(), releases.Closing()
+	}
 	releases.Expect(g, grantWork{s, r.entry, g})
 	s.running.Join()
 	g.released = sync.OnceFunc(func() {

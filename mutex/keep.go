@@ -7,7 +7,6 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // The rules of Keep: how long a grant stays after its first use.
@@ -34,7 +33,7 @@ func (s *Set) mayStay(e *entry) bool {
 	switch {
 	case g.uses == 0 && e.waiters.Len() > 0: // its first caller has just left
 		return true
-	case g.wanted == nil || chans.IsClosed(s.closed):
+	case g.wanted == nil || chans.IsClosed(s.closed) || chans.IsClosed(g.closing):
 		return false
 	case !g.isWanted():
 		return true
@@ -76,7 +75,7 @@ func (s *Set) tend(e *entry, g *grant) {
 	case <-g.wanted:
 	case <-g.held.Done():
 	case <-s.closed:
-	case <-callctx.ReleasesOf(g.held.Context()).Closing():
+	case <-g.closing:
 	}
 	idle.Stop()
 	look.Stop()

@@ -1,0 +1,155 @@
+package integration_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/mutex"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// What happens to new grants while Close waits for earlier work.
+
+// closer returns what closes a client of Dial. For any other, that is the step of its member's Close which waits for work.
+func closer(t *testing.T, cl client.Client) func() {
+	if isDialled(cl) {
+		return func() { _ = cl.Close() } // always nil
+	}
+	probe := mustHold(t, cl, "probe")
+	wantNoError(t, probe.Release(t.Context()))
+	return func() { callctx.ReleasesOf(probe.Context()).Await(nil) }
+}
+
+func isDialled(cl client.Client) bool {
+	_, dialled := cl.(interface{ BeginClose() })
+	return dialled
+}
+
+// windUp starts work that was told to stop, and that calls cleanUp after a second. Close waits for it.
+func windUp(t *testing.T, cl client.Client, cleanUp func(context.Context, int64) error) {
+	ctx, stop := context.WithCancel(t.Context())
+	go func() {
+		wantNoError(t, client.Do(ctx, cl, "due", func(ctx context.Context, token int64) error {
+			stop()
+			time.Sleep(time.Second)
+			return cleanUp(context.WithoutCancel(ctx), token)
+		}))
+	}()
+	<-ctx.Done()
+}
+
+func TestGrantDuringCloseIsGivenBack(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		ways := map[string]func(lock string) error{
+			"Do":    func(lock string) error { return client.Do(t.Context(), cl, lock, noWork) },
+			"Lead":  func(lock string) error { return client.Lead(t.Context(), cl, lock, noWork) },
+			"mutex": func(lock string) error { return mutex.New(cl).Do(t.Context(), lock, noWork) },
+			"Hold": func(lock string) error {
+				_, err := client.Hold(t.Context(), cl, lock)
+				return err
+			},
+			"RunWithLock": func(lock string) error {
+				return client.RunWithLock(t.Context(), cl, lock, "me", time.Minute, time.Second, func(context.Context) error { return nil })
+			},
+		}
+		if isDialled(cl) { // in process, it goes on
+			ways["Acquire"] = func(lock string) error {
+				_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: lock, ClientID: "me", RequestID: "r", Wait: true})
+				return err
+			}
+		}
+		var calls sync.WaitGroup
+		var held []*client.Lock
+		for way, take := range ways {
+			held = append(held, hold(t, c.Client(), way, "other"))
+			calls.Go(func() {
+				if err := take(way); !errors.Is(err, client.ErrClientClosed) {
+					t.Errorf("%s returns %v", way, err)
+				}
+			})
+		}
+		time.Sleep(beat)
+		windUp(t, cl, noWork)
+		calls.Go(closer(t, cl))
+		time.Sleep(beat)
+		for _, lock := range held {
+			give(t, c.Client(), lock)
+		}
+		time.Sleep(beat)
+		for way, take := range ways {
+			wantFree(t, c.Client(), way)
+			wantIs(t, take(way), client.ErrClientClosed) // and a call that begins now
+			time.Sleep(beat)
+			wantFree(t, c.Client(), way)
+		}
+		calls.Wait()
+	})
+}
+
+func TestPlainWaitEndsWhenTheCloseOfARemoteClientBegins(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		cl := streaming(t, remote(t, c, nil, 0, 1, 2))
+		lock := hold(t, c.Client(), "a", "other")
+		wait := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "me"})
+		time.Sleep(time.Second)
+		windUp(t, cl, noWork)
+		go cl.Close()
+		wantIs(t, ended(t, wait, 0).Err, client.ErrClientClosed)
+		give(t, c.Client(), lock)
+		time.Sleep(2*time.Second + late) // a grant that nobody has heard of lasts that long
+		wantFree(t, c.Client(), "a")
+	}, testcluster.WithGRPC())
+}
+
+func TestKeptMutexIsNotHandedOnDuringClose(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		set := mutex.New(cl, mutex.Keep(time.Minute), mutex.WithTurn(time.Minute))
+		ctx, stop := context.WithCancel(t.Context())
+		var calls sync.WaitGroup
+		calls.Go(func() {
+			_ = set.Do(ctx, "a", func(context.Context, int64) error { // it is cancelled
+				calls.Go(func() { wantIs(t, set.Do(t.Context(), "a", noWork), client.ErrClientClosed) })
+				stop()
+				time.Sleep(beat)
+				return nil
+			})
+		})
+		<-ctx.Done()
+		closer(t, cl)()
+		calls.Wait()
+		wantFree(t, c.Client(), "a")
+	})
+}
+
+func TestWorkThatCloseWaitsForMayTakeLocks(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		takeMore := func(ctx context.Context, _ int64) error {
+			res, err := cl.Acquire(ctx, &client.AcquireRequest{LockID: "plain", ClientID: "me", Wait: true})
+			if err != nil {
+				return err
+			}
+			give(t, cl, res.Lock)
+			return client.Do(ctx, cl, "nested", func(ctx context.Context, _ int64) error { return mutex.New(cl).Do(ctx, "inner", noWork) })
+		}
+		runs := make(chan struct{})
+		go func() {
+			_, err := client.Once(t.Context(), cl, "job", time.Hour, func(ctx context.Context, token int64) error {
+				close(runs)
+				time.Sleep(time.Second / 2)
+				return takeMore(ctx, token)
+			})
+			wantNoError(t, err)
+		}()
+		<-runs
+		windUp(t, cl, takeMore)
+		closer(t, cl)()
+		for _, lock := range []string{"job", "due", "plain", "nested", "inner"} {
+			wantFree(t, c.Client(), lock)
+		}
+	})
+}

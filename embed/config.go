@@ -324,8 +324,11 @@ type Config struct {
 	// DialOptions are gRPC options for the calls of [Member.Client]. They must not replace the dialer.
 	// With automatic membership they apply on every instance, and their transport credentials are
 	// ignored. Otherwise they apply only on non-members. If any are set, each call goes through
-	// gRPC, even on the leader. It is a unary call, unless Stream is client.StreamOn. It then also
-	// carries the outgoing gRPC metadata of its context. Without DialOptions, only a W3C trace is sent.
+	// gRPC, even on the leader. It is a unary call, unless Stream is client.StreamOn.
+	//
+	// Of the outgoing gRPC metadata in a call's context, only a W3C trace is sent, with or without
+	// DialOptions. To send credentials, use an interceptor or grpc.WithPerRPCCredentials. They see
+	// the other values of that context.
 	DialOptions []grpc.DialOption
 	// Stream controls whether clients may multiplex Acquire, Release and Renew on one gRPC stream,
 	// which is much faster than unary calls. Unary interceptors do not see those calls, so by

@@ -113,7 +113,7 @@ func TestClientInstanceWithTLSAndAPolicy(t *testing.T) {
 	}
 }
 
-func TestClientInstanceSendsOnlyTheTraceUnlessItHasDialOptions(t *testing.T) {
+func TestClientInstanceSendsOnlyTheTraceAndWhatItsOptionsAdd(t *testing.T) {
 	t.Parallel()
 	const trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 	var seen atomic.Value
@@ -127,7 +127,10 @@ func TestClientInstanceSendsOnlyTheTraceUnlessItHasDialOptions(t *testing.T) {
 	})}
 	awaitReady(t, "n1", openMember(t, cfg))
 	request := metadata.AppendToOutgoingContext(t.Context(), "traceparent", trace, "authorization", "secret")
-	for want, options := range map[string][]grpc.DialOption{trace: nil, trace + " secret": {grpc.WithUserAgent("web")}} {
+	signs := grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		return next(metadata.AppendToOutgoingContext(ctx, "authorization", "own"), method, req, reply, cc, opts...)
+	})
+	for want, options := range map[string][]grpc.DialOption{trace: nil, trace + " own": {signs}} {
 		cfg := s.config("web")
 		cfg.DialOptions = options
 		err := client.Do(request, openMember(t, cfg).Client(), "a", func(context.Context, int64) error { return nil }, client.WithWait(patience))

@@ -20,17 +20,16 @@ import (
 // DialMembers makes the client of an instance, with or without Join. cfg has the user's settings.
 // own are the options that lead to the members.
 //
-// A member's calls stay in process, and ignore gRPC metadata. So this client does too, unless the user
-// has asked for gRPC with DialOptions.
+// A member's calls stay in process, and ignore gRPC metadata. So this client does too. The user's
+// interceptors run after that, and can add their own.
 func DialMembers(cfg client.Config, own ...grpc.DialOption) (client.Client, error) {
-	isPlain := len(cfg.DialOptions) == 0
-	if cfg.Stream == client.StreamAuto && isPlain { // own has no interceptor
+	if cfg.Stream == client.StreamAuto && len(cfg.DialOptions) == 0 { // own has no interceptor
 		cfg.Stream = client.StreamOn
 	}
 	cfg.DialOptions = slices.Concat(own, cfg.DialOptions)
 	cfg.NoLookup, cfg.EnableMetrics, cfg.RetryPolicy = true, true, client.RetryPolicy(retry.InstancePolicy())
 	locks, err := client.Dial(cfg)
-	if err == nil && isPlain {
+	if err == nil {
 		grpcclient.SteeringOf(locks).DropHeaders()
 	}
 	return locks, err

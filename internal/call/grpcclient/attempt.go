@@ -87,7 +87,12 @@ func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 	ctx, sent := withMark(w.ctx)
 	ctx, end := x.askForQueueNews(ctx)
 	defer end()
-	if err := x.invoke(ctx, message, sent); err != nil {
+	err := x.invoke(ctx, message, sent)
+	if isRefusedHeader(ctx, err, sent.Load()) && x.servesGrant() {
+		ctx = withSendableHeaders(ctx)
+		err = x.invoke(ctx, message, sent)
+	}
+	if err != nil {
 		return x.conclude(ctx, nil, err, sent.Load())
 	}
 	x.result = ResultOf(x.answer)
@@ -235,6 +240,9 @@ func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure
 		f := unanswered(pb.ErrorCode_UNAVAILABLE, true, errResend.Error())
 		x.moveTo, f.Arrived = x.at, true
 		return f
+	}
+	if isRefusedHeader(ctx, err, sent) {
+		return refusedHeader(err, sent)
 	}
 	f, unfit := failureOfStatus(err, sent)
 	if advice := x.client.cfg.HangUpAdvice; advice != "" && hungUp.MatchString(f.Reason) {

@@ -340,12 +340,10 @@ func TestRepeatedCommandsConverge(t *testing.T) {
 // Without repeats the caller is told that the outcome is unknown, and its own
 // repeat with the same identity tells.
 func TestUnknownOutcomeIsSaid(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		leader := c.Leader()
-		there := follower(c)
-		cl := c.ClientOn(there)
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		leader, there := c.Leader(), c.ClientOn(follower(c))
 		cl.SetRetryPolicy(noRetries())
-		c.Isolate(leader) // what it is asked now is lost on the way
+		apart(c) // what the leader is asked now is lost on the way, or never committed
 		type answer struct {
 			res *client.AcquireResult
 			err error
@@ -357,12 +355,18 @@ func TestUnknownOutcomeIsSaid(t *testing.T) {
 		}()
 		synctest.Wait()
 		a := <-answers
-		ce := wantError(t, a.err, client.ErrOutcomeUnknown, pb.ErrorCode_UNAVAILABLE, "outcome", "unknown")
-		if !errors.Is(a.err, client.ErrUnavailable) || a.res == nil || a.res.Acquired {
+		code, cause := pb.ErrorCode_UNAVAILABLE, client.ErrUnavailable
+		if !isAt(t, "follower") && errors.Is(a.err, client.ErrTimeout) { // the call has waited at the leader
+			code, cause = pb.ErrorCode_TIMEOUT, client.ErrTimeout
+		}
+		ce := wantError(t, a.err, client.ErrOutcomeUnknown, code, "outcome", "unknown")
+		if !errors.Is(a.err, cause) || a.res == nil || a.res.Acquired {
 			t.Errorf("%+v, %v", a.res, a.err)
 		}
 		wantDetail(t, a.res.Error, ce)
-		lock := hold(t, cl, "a", "me")
+		c.Heal()
+		c.Isolate(leader)
+		lock := hold(t, there, "a", "me")
 		c.Heal()
 		time.Sleep(5 * time.Second)
 		if again := hold(t, cl, "a", "me"); again.Version != lock.Version {

@@ -256,9 +256,8 @@ func TestShortCutOfAFollower(t *testing.T) {
 // A leader that is cut off acknowledges nothing and answers nothing from the
 // past, and what it was asked converges after the mending.
 func TestMinorityLeader(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		old := c.Leader()
-		inside, outside := c.ClientOn(old), c.ClientOn(follower(c))
+	test := func(t *testing.T, c *testcluster.Cluster, inside client.Client) {
+		old, outside := c.Leader(), c.ClientOn(follower(c))
 		inside.SetRetryPolicy(noRetries())
 		lock := hold(t, inside, "a", "me")
 		c.Isolate(old)
@@ -307,7 +306,10 @@ func TestMinorityLeader(t *testing.T) {
 		give(t, outside, b)
 		synctest.Wait()
 		abandoned(t, outside, "b", "inside")
-	})
+	}
+	for _, p := range placesNamed(t, "leader", "remote, leader", joinLeader) {
+		runAt(t, p, test)
+	}
 }
 
 // A member that loses its office with a call in flight, and gets it back, lets
@@ -336,23 +338,24 @@ func TestWaitInFlightOverALossAndReturnOfLeadership(t *testing.T) {
 // What one member has been told every other shows, and never a later end than
 // the true one.
 func TestReadsAreLinearizable(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-		for i := range 50 {
-			writer := c.ClientOn(i % 3)
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		clients := []client.Client{c.ClientOn(0), c.ClientOn(1), c.ClientOn(2), cl}
+		for i := 0; i < 50; i += testsize.Pick(3, 1) {
+			writer := clients[i%len(clients)]
 			lock := take(t, writer, &client.AcquireRequest{LockID: "a", ClientID: fmt.Sprint("me", i), TTL: time.Minute})
 			end := time.Now().Add(time.Minute)
 			time.Sleep(time.Duration(i) * time.Millisecond / 7)
-			for member := range 3 {
-				info := look(t, c.ClientOn(member), "a")
+			for k, reader := range clients {
+				info := look(t, reader, "a")
 				if info.Version != lock.Version || info.OwnerID != lock.OwnerID {
-					t.Errorf("member %d shows %+v, want token %d", member, info, lock.Version)
+					t.Errorf("client %d shows %+v, want token %d", k, info, lock.Version)
 				}
 				within(t, "the end that is shown, less the true one", info.ExpiresAt.Sub(end), -late, 0)
 			}
 			give(t, writer, lock)
-			for member := range 3 {
-				if info := look(t, c.ClientOn(member), "a"); info.OwnerID != "" {
-					t.Errorf("member %d shows %+v after the release", member, info)
+			for k, reader := range clients {
+				if info := look(t, reader, "a"); info.OwnerID != "" {
+					t.Errorf("client %d shows %+v after the release", k, info)
 				}
 			}
 		}
@@ -449,14 +452,14 @@ func faults(c *testcluster.Cluster, seed uint64, n, size int) {
 func TestMutualExclusionDuringFaults(t *testing.T) {
 	costly(t)
 	seeds := testsize.Rand(t)
-	for range testsize.Pick(1, 6) {
+	for _, p := range lastingPlaces(t) {
 		seed := seeds.Uint64()
 		t.Logf("seed %d", seed)
-		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) { exclude(t, c, seed) })
+		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) { exclude(t, c, cl, seed) })
 	}
 }
 
-func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
+func exclude(t *testing.T, c *testcluster.Cluster, placed client.Client, seed uint64) {
 	type lock struct {
 		mu     sync.Mutex
 		holder string
@@ -464,12 +467,16 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 		grants int
 	}
 	locks := make([]lock, 3)
+	unit := testsize.Pick(4*time.Millisecond, pace()) // a usual run spreads its calls over the places
 	var stop atomic.Bool
 	var work sync.WaitGroup
 	for worker := range 18 {
 		work.Go(func() {
 			rng := rand.New(rand.NewPCG(seed, uint64(worker)))
-			cl := c.ClientOn(worker % 3)
+			cl := placed
+			if worker%2 == 0 {
+				cl = c.ClientOn(worker % 3)
+			}
 			for call := 0; !stop.Load(); call++ {
 				l := &locks[rng.IntN(len(locks))]
 				id := fmt.Sprint("lock", l == &locks[0], l == &locks[1])
@@ -484,7 +491,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 				})
 				cancel()
 				if err != nil {
-					time.Sleep(time.Duration(1+rng.IntN(10)) * pace())
+					time.Sleep(time.Duration(1+rng.IntN(10)) * unit)
 					continue
 				}
 				l.mu.Lock()
@@ -497,7 +504,7 @@ func exclude(t *testing.T, c *testcluster.Cluster, seed uint64) {
 				l.holder, l.token = me, res.Lock.Version
 				l.grants++
 				l.mu.Unlock()
-				time.Sleep(time.Duration(rng.IntN(5)) * pace())
+				time.Sleep(time.Duration(rng.IntN(5)) * unit)
 				l.mu.Lock()
 				l.holder = ""
 				l.mu.Unlock()

@@ -200,14 +200,30 @@ func eachPlaceIdling(t *testing.T, test func(t *testing.T, c *testcluster.Cluste
 
 // idlingPlaces are the places for a test that lets much time pass. Instances with Join cannot
 // skip idle time. So they tick as seldom as in production.
-func idlingPlaces(t *testing.T) (some []place) {
-	for _, p := range places(t) {
+func idlingPlaces(t *testing.T) []place { return idling(places(t)) }
+
+func idling(all []place) (some []place) {
+	for _, p := range all {
 		if p.joins() {
 			p.opts = append(slices.Clip(p.opts), clustertest.WithTick(raftlock.Config{}.WithDefaults().TickInterval))
 		}
 		some = append(some, p)
 	}
 	return some
+}
+
+// lastingPlaces are the places whose client outlives the crash of any member. For a voter
+// with Join, which does not, a usual run takes the instance without a vote.
+func lastingPlaces(t *testing.T) []place {
+	some := slices.DeleteFunc(places(t), place.votes)
+	if !slices.ContainsFunc(some, place.joins) {
+		some = append(some, placesNamed(t, joinNonVoter)...)
+	}
+	return some
+}
+
+func placesNamed(t *testing.T, names ...string) []place {
+	return slices.DeleteFunc(allPlaces(t), func(p place) bool { return !slices.Contains(names, p.name) })
 }
 
 // runAt runs a test with a client at a place.

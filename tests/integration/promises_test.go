@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -162,6 +163,76 @@ func TestPermitsLimitTheHolders(t *testing.T) {
 		wantIs(t, client.Do(t.Context(), cl, "a", noWork, client.Permits(1, 3), client.NoWait()), client.ErrLockHeld)
 		wantNoError(t, two.Release(t.Context()))
 		wantNoError(t, client.Do(t.Context(), cl, "a", noWork, client.Permits(2, 3), client.NoWait()))
+	})
+}
+
+// unheard is a client whose renewals get lost.
+type unheard struct{ client.Client }
+
+func (unheard) Renew(ctx context.Context, _ *client.RenewRequest) (*client.RenewResult, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func TestHolderIsToldFirstAndThenRejected(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		old := mustHold(t, unheard{cl}, "a", client.WithTTL(time.Second))
+		told := make(chan time.Time, 1)
+		context.AfterFunc(old.Context(), func() { told <- time.Now() })
+		next := mustHold(t, c.Client(), "a")
+		if now := time.Now(); !(<-told).Before(now) || next.Token() <= old.Token() {
+			t.Errorf("the old holder is told too late, or token %d follows %d", next.Token(), old.Token())
+		}
+		wantIs(t, old.Err(), client.ErrLockLost)
+		stale := old.Lock() // what a frozen process would go on with
+		_, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: stale.OwnerID, Version: stale.Version, NewTTL: time.Minute})
+		wantIs(t, err, client.ErrNotLockOwner)
+		_, err = cl.Release(t.Context(), releaseOf(stale))
+		wantIs(t, err, client.ErrNotLockOwner)
+	})
+}
+
+func TestHoldOutlastsItsContextAndAnOutageOfAQuarterTTL(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		const ttl = 2 * time.Second
+		held, err := client.Hold(limit(t, beat), cl, "a", client.WithTTL(ttl))
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(ttl/3 - beat) // a renewal is about to be due
+		leaderlessFor(c, ttl/4-2*election)
+		c.Heal()
+		time.Sleep(ttl)
+		wantNoError(t, held.Release(t.Context()))
+	})
+}
+
+func TestWorkThatFailsGivesItsLockBack(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		func() {
+			defer func() { wantIs(t, recover().(error), io.EOF) }()
+			wantNoError(t, client.Do(t.Context(), cl, "a", func(context.Context, int64) error { panic(io.EOF) }))
+		}()
+		wantFree(t, c.Client(), "a")
+		results := []error{io.EOF, client.Permanent(io.ErrClosedPipe)}
+		wantIs(t, client.Lead(t.Context(), cl, "a", func(context.Context, int64) (err error) {
+			err, results = results[0], results[1:]
+			return err
+		}), io.ErrClosedPipe)
+		wantFree(t, c.Client(), "a")
+	})
+}
+
+func TestReaderQueuesBehindAWaitingWriter(t *testing.T) {
+	eachPlace(t, func(t *testing.T, _ *testcluster.Cluster, cl client.Client) {
+		reader := mustHold(t, cl, "a", client.Shared())
+		wantNoError(t, client.Do(t.Context(), cl, "a", noWork, client.Shared(), client.NoWait()))
+		var writer sync.WaitGroup
+		writer.Go(func() { wantNoError(t, client.Do(t.Context(), cl, "a", noWork)) })
+		time.Sleep(beat)
+		wantIs(t, client.Do(t.Context(), cl, "a", noWork, client.Shared(), client.NoWait()), client.ErrLockHeld)
+		wantNoError(t, reader.Release(t.Context()))
+		writer.Wait()
 	})
 }
 

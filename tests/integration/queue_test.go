@@ -26,20 +26,27 @@ func TestThousandWaitersAreServedInOrder(t *testing.T) {
 		"by priority":         func(i int) int32 { return int32(i*7%5 - 2) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) { serveThousand(t, c, priority) })
+			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+				serveInOrder(t, c, testsize.Pick(testsize.Raced(100, 400), 1000), priority, c.ClientOn(0), c.ClientOn(1), c.ClientOn(2))
+			})
+			for _, p := range lastingPlaces(t) {
+				if p.members == 1 && p.name != balanced {
+					continue // it cannot do without its one member, and those in process are above
+				}
+				runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) { serveInOrder(t, c, 40, priority, cl) })
+			}
 		})
 	}
 }
 
-func serveThousand(t *testing.T, c *testcluster.Cluster, priority func(i int) int32) {
-	waiters := testsize.Pick(testsize.Raced(100, 400), 1000)
+func serveInOrder(t *testing.T, c *testcluster.Cluster, waiters int, priority func(i int) int32, clients ...client.Client) {
 	first := hold(t, c.ClientOn(0), "a", "first")
 	served := make(chan int, waiters)
 	var want []int
 	for i := range waiters {
 		want = append(want, i)
 		go func() {
-			cl := c.ClientOn(i % 3)
+			cl := clients[i%len(clients)]
 			res, err := cl.Acquire(t.Context(), &client.AcquireRequest{
 				LockID: "a", ClientID: fmt.Sprint("client", i%10), RequestID: fmt.Sprint("call", i),
 				TTL: time.Minute, Wait: true, WaitTimeout: time.Hour, Priority: priority(i),

@@ -59,16 +59,17 @@ func leaderless(t *testing.T, c *testcluster.Cluster, d downfall) (span time.Dur
 // leader allow, whatever happens to the leaders.
 func TestTTLOverTwoFailovers(t *testing.T) {
 	const ttl = 30 * time.Second
-	for i, first := range downfalls {
-		for j, second := range downfalls {
-			if j != (i+1)%3 && testsize.Pick(0, 1) == 0 {
-				continue
-			}
+	pairs := 0
+	for _, p := range idling(lastingPlaces(t)) {
+		for range testsize.Pick(1, 2) { // a long run has each pair
+			first, second := downfalls[pairs%3], downfalls[(pairs+1+pairs/3)%3]
+			pairs++
 			t.Run(first.name+" and "+second.name, func(t *testing.T) {
-				bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-					take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: ttl})
+				runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+					take(t, cl, &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: ttl})
 					begun := time.Now()
-					next := waiting(t.Context(), c.ClientOn(follower(c)), client.AcquireRequest{LockID: "a", ClientID: "next"})
+					next := make(chan error, 1)
+					go func() { next <- client.Do(limit(t, time.Minute), cl, "a", noWork) }()
 
 					time.Sleep(7 * time.Second)
 					gap1, mend := leaderless(t, c, first)
@@ -78,7 +79,10 @@ func TestTTLOverTwoFailovers(t *testing.T) {
 					gap2, mend := leaderless(t, c, second)
 					time.Sleep(3 * time.Second)
 					mend()
-					granted(t, next, time.Minute)
+					if p.joins() { // they tick as in production, so a span begins and ends less exactly
+						gap2 += time.Second
+					}
+					wantNoError(t, <-next)
 					within(t, "the grant's life", time.Since(begun), ttl, ttl+gap1+gap2+late)
 				}, everyBeat())
 			})
@@ -188,51 +192,63 @@ func TestDowntimeOfTheWholeClusterDoesNotCount(t *testing.T) {
 	for _, quiet := range []bool{false, true} {
 		name := map[bool]string{false: "after a write", true: "after quiet time"}[quiet]
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-				lock := take(t, c.Client(), &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: ttl})
+			test := func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+				lock := take(t, cl, &client.AcquireRequest{LockID: "a", ClientID: "holder", TTL: ttl})
 				time.Sleep(spent)
 				uncounted := spent
 				if !quiet {
-					hold(t, c.Client(), "b", "other")
+					hold(t, cl, "b", "other")
 					uncounted = 0
 				}
 				for i := range 3 {
 					c.Crash(i)
 				}
-				time.Sleep(time.Hour)
+				if down := time.Now(); isDialled(cl) && !isAt(t, balanced) {
+					wantIs(t, client.Do(t.Context(), cl, "c", noWork), client.ErrUnavailable)
+					within(t, "a call that all addresses refuse", time.Since(down), time.Second/2, 2*time.Second)
+				}
+				if time.Sleep(2 * ttl); !isRemote(cl) { // the others would dial all the time
+					time.Sleep(time.Hour)
+				}
 				up := time.Now()
 				for i := range 3 {
 					c.Restart(i)
 				}
 				gap := serving(t, c.Client()).Sub(up)
-				if info := look(t, c.Client(), "a"); info.OwnerID != "holder" || info.Version != lock.Version {
+				if info := look(t, cl, "a"); info.OwnerID != "holder" || info.Version != lock.Version {
 					t.Fatalf("after the restart the lock is %+v", info)
 				}
-				next := waiting(t.Context(), c.Client(), client.AcquireRequest{LockID: "a", ClientID: "next"})
+				next := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "next"})
 				granted(t, next, time.Minute)
 				within(t, "what was left of the grant", time.Since(up), ttl-spent, ttl-spent+uncounted+gap+beat+late)
-			})
+			}
+			for _, p := range idling(lastingPlaces(t)) {
+				runAt(t, p, test)
+			}
 		})
 	}
 }
 
-// Tokens grow over all locks, whatever happens to the leaders or to all members.
+// Tokens grow over all locks, whatever happens to the leaders or to all members. A grant
+// that was acknowledged just before a power cut is still there.
 func TestTokensGrow(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+	const ttl = 500 * time.Millisecond
+	test := func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		var last int64
+		clients := []client.Client{cl, c.ClientOn(0), c.ClientOn(1), c.ClientOn(2), cl, c.Client()}
 		takeSome := func(when string) {
 			t.Helper()
-			for i := range 6 {
-				lock := take(t, c.ClientOn(i%3), &client.AcquireRequest{LockID: string(rune('a' + i)), ClientID: "me"})
+			for i, cl := range clients {
+				lock := take(t, cl, &client.AcquireRequest{LockID: string(rune('a' + i)), ClientID: "me", TTL: ttl})
 				if lock.Version <= last {
 					t.Errorf("%s: token %d after %d", when, lock.Version, last)
 				}
 				last = lock.Version
 				if i%2 == 0 {
-					give(t, c.ClientOn(i%3), lock)
+					give(t, cl, lock)
 				}
 			}
-			time.Sleep(31 * time.Second) // the others expire
+			time.Sleep(2 * ttl) // the others expire
 		}
 		takeSome("at first")
 		for _, d := range downfalls {
@@ -240,14 +256,20 @@ func TestTokensGrow(t *testing.T) {
 			mend()
 			takeSome("after " + d.name)
 		}
+		durable := hold(t, cl, "durable", "me")
 		for i := range 3 {
-			c.Crash(i)
+			c.LoseUnsynced(i)
 		}
 		for i := range 3 {
 			c.Restart(i)
 		}
-		takeSome("after a restart of all")
-	})
+		last = durable.Version
+		takeSome("after a power cut")
+		give(t, cl, durable)
+	}
+	for _, p := range lastingPlaces(t) {
+		runAt(t, p, test)
+	}
 }
 
 // Followers take a short silence for a slow network, and count it. The clock of a suspended

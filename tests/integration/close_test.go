@@ -50,7 +50,10 @@ func TestGrantDuringCloseIsGivenBack(t *testing.T) {
 			"Lead":  func(lock string) error { return client.Lead(t.Context(), cl, lock, noWork) },
 			"mutex": func(lock string) error { return mutex.New(cl).Do(t.Context(), lock, noWork) },
 			"Hold": func(lock string) error {
-				_, err := client.Hold(t.Context(), cl, lock)
+				held, err := client.Hold(t.Context(), cl, lock)
+				if err == nil {
+					return held.Release(t.Context())
+				}
 				return err
 			},
 			"RunWithLock": func(lock string) error {
@@ -109,18 +112,14 @@ func TestPlainWaitEndsWhenTheCloseOfARemoteClientBegins(t *testing.T) {
 func TestKeptMutexIsNotHandedOnDuringClose(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		set := mutex.New(cl, mutex.Keep(time.Minute), mutex.WithTurn(time.Minute))
-		ctx, stop := context.WithCancel(t.Context())
 		var calls sync.WaitGroup
-		calls.Go(func() {
-			_ = set.Do(ctx, "a", func(context.Context, int64) error { // it is cancelled
-				calls.Go(func() { wantIs(t, set.Do(t.Context(), "a", noWork), client.ErrClientClosed) })
-				stop()
-				time.Sleep(beat)
-				return nil
-			})
-		})
-		<-ctx.Done()
-		closer(t, cl)()
+		wantNoError(t, set.Do(t.Context(), "a", func(context.Context, int64) error {
+			calls.Go(func() { wantIs(t, set.Do(t.Context(), "a", noWork), client.ErrClientClosed) })
+			windUp(t, cl, noWork)
+			calls.Go(closer(t, cl))
+			time.Sleep(beat)
+			return nil
+		}))
 		calls.Wait()
 		wantFree(t, c.Client(), "a")
 	})

@@ -396,6 +396,10 @@ func TestPageAtAnInstanceThatIsNoMember(t *testing.T) {
 		if strings.Contains(page, "payroll") || !strings.Contains(page, `"counts_hidden":true`) {
 			t.Errorf("at %s, bob sees %s", name, page)
 		}
+		// A refused listing hides the counts too, so they do not show whether the status was refused.
+		if isRefused := strings.Contains(page, `"status_error"`); isRefused != (name == "lax") {
+			t.Errorf("only the instance without the policy must get no status, but at %s, bob sees %s", name, page)
+		}
 	}
 }
 

@@ -421,7 +421,7 @@ func TestOnceMeetsARecordThatNobodyHeardOf(t *testing.T) {
 		cl := c.Client()
 		in := startOnce(t, cl)
 		run := in.works()
-		synctest.Wait()             // an entry of this instant would keep the record from being proposed
+		synctest.Wait() // an entry of this instant would keep the record from being proposed
 		c.DelayDisk(0, 50*time.Millisecond, 0)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
@@ -518,7 +518,7 @@ func TestOnceMeetsAnotherRecordAfterARefusedRenewal(t *testing.T) {
 		m, replaced := newMachine(cl), false
 		in := startOnce(t, m)
 		run := in.works()
-		synctest.Wait()             // an entry of this instant would keep the record from being proposed
+		synctest.Wait() // an entry of this instant would keep the record from being proposed
 		c.DelayDisk(0, 20*time.Millisecond, 0)
 		date := map[string]string{"once_until": time.Now().Add(period).Format(time.RFC3339)}
 		recordUnheard := func() {

@@ -140,14 +140,15 @@ func TestWorkThatCloseWaitsForMayTakeLocks(t *testing.T) {
 			_, err := client.Once(t.Context(), cl, "job", time.Hour, func(ctx context.Context, token int64) error {
 				close(runs)
 				time.Sleep(time.Second / 2)
-				return takeMore(ctx, token)
+				unrelated := client.Do(context.Background(), cl, "unrelated", noWork) // as a pool of workers would
+				return errors.Join(unrelated, takeMore(ctx, token))
 			})
 			wantNoError(t, err)
 		}()
 		<-runs
 		windUp(t, cl, takeMore)
 		closer(t, cl)()
-		for _, lock := range []string{"job", "due", "plain", "nested", "inner"} {
+		for _, lock := range []string{"job", "due", "plain", "nested", "inner", "unrelated"} {
 			wantFree(t, c.Client(), lock)
 		}
 	})

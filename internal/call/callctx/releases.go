@@ -27,6 +27,7 @@ type Releases struct {
 	mu      sync.Mutex
 	open    map[any]Work  // nil for a call of Release
 	early   atomic.Int32  // how many of them are an earlyRelease; it changes only under mu
+	drained atomic.Bool   // Await has no run left to wait for
 	closing chan struct{} // nil until it is needed
 	awaited chan struct{} // closed when the first Await returns; nil until that begins
 }
@@ -138,9 +139,6 @@ func (r *Releases) Await(ended <-chan struct{}) {
 	close(r.closingLocked())
 	r.mu.Unlock()
 	open := r.snapshot()
-	if len(open) == 0 {
-		return
-	}
 	for _, work := range open {
 		if run, ok := work.(*Run); ok {
 			select {
@@ -149,10 +147,17 @@ func (r *Releases) Await(ended <-chan struct{}) {
 			}
 		}
 	}
+	r.drained.Store(true)
+	if len(open) == 0 {
+		return
+	}
 	limit := time.Now().Add(ReleaseWait)
 	time.Sleep(releasePoll) // a cancellation closes a context before its children
 	r.awaitDue(r.snapshot(), limit, ended)
 }
+
+// HasDrained reports whether Await has begun, and waits for no [Run] any more. It is false on nil.
+func (r *Releases) HasDrained() bool { return r != nil && r.drained.Load() }
 
 func (r *Releases) beginAwait() (awaited chan struct{}, isFirst bool) {
 	r.mu.Lock()

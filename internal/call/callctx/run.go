@@ -59,7 +59,7 @@ func NewRun(caller context.Context, c clock.Clock, drain time.Duration) *Run {
 	if drain > 0 {
 		parent = context.WithoutCancel(caller)
 	}
-	r.Context, r.cancel = context.WithCancelCause(context.WithValue(parent, runKey{}, r))
+	r.Context, r.cancel = context.WithCancelCause(context.WithValue(parent, runKey{}, true))
 	r.detach = context.AfterFunc(caller, func() { r.cancel(context.Cause(caller)) })
 	return r
 }
@@ -87,12 +87,6 @@ func (r *Run) Begin(hold context.Context) bool {
 		r.cancel(context.Cause(r.caller))
 	}()
 	return true
-}
-
-// DrainsRunOf reports whether ctx belongs to a run that Await waits for.
-func (r *Releases) DrainsRunOf(ctx context.Context) bool {
-	run, ok := ctx.Value(runKey{}).(*Run)
-	return ok && r.has(run)
 }
 
 // End ends the context, and the wait of a Close.

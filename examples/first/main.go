@@ -6,14 +6,19 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"os"
+	"os/signal"
+	"syscall"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 )
 
 func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	cfg := embed.Config{Standalone: true} // one process only: replicas need another mode
-	err := embed.Run(context.Background(), cfg, func(ctx context.Context, member *embed.Member) error {
+	err := embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
 		return client.Do(ctx, member.Client(), "invoices", func(ctx context.Context, token int64) error {
 			fmt.Println("holding the lock, with fencing token", token)
 			return nil

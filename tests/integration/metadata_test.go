@@ -2,7 +2,6 @@ package integration_test
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -54,7 +53,8 @@ func TestInstanceWithDialOptionsSendsOnlyTheTrace(t *testing.T) {
 	}, testcluster.WithGRPC())
 }
 
-func TestMetadataThatGRPCRefusesIsNamedAndCostsNoLock(t *testing.T) {
+// No call may go out without the header, which can say who the caller is.
+func TestMetadataThatGRPCRefusesIsNamed(t *testing.T) {
 	for says, header := range map[string][]string{
 		`"x-city"`:     {"x-city", "Zürich"},
 		`"x city"`:     {"x city", "Zurich"},
@@ -63,12 +63,7 @@ func TestMetadataThatGRPCRefusesIsNamedAndCostsNoLock(t *testing.T) {
 	} {
 		t.Run(says, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-				cl, err := client.Dial(intercepted(c, func(ctx context.Context, method string) context.Context {
-					if sent, _ := metadata.FromOutgoingContext(ctx); strings.HasSuffix(method, "/Release") && len(sent["authorization"]) == 0 {
-						t.Error("a release has lost its credentials")
-					}
-					return ctx
-				}))
+				cl, err := client.Dial(intercepted(c, func(ctx context.Context, _ string) context.Context { return ctx }))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -77,17 +72,16 @@ func TestMetadataThatGRPCRefusesIsNamedAndCostsNoLock(t *testing.T) {
 				ctx, begun := metadata.AppendToOutgoingContext(t.Context(), append(header, "authorization", "own")...), time.Now()
 				_, read := cl.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: "a"})
 				_, forced := cl.Release(ctx, &client.ReleaseRequest{LockID: "a", ClientID: "operator", Force: true, Reason: "stuck"})
-				for _, err := range []error{read, forced, client.Do(ctx, cl, "b", noWork), client.Do(ctx, cl, "b", noWork, client.WithWait(time.Minute))} {
+				_, renewal := cl.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: lock.Version, NewTTL: longTTL})
+				_, release := cl.Release(ctx, releaseOf(lock))
+				for _, err := range []error{read, forced, renewal, release, client.Do(ctx, cl, "b", noWork), client.Do(ctx, cl, "b", noWork, client.WithWait(time.Minute))} {
 					text := wantError(t, err, client.ErrInvalidArgument, pb.ErrorCode_INVALID_ARGUMENT).Error()
 					if !strings.Contains(text, "gRPC metadata") || !strings.Contains(text, says) || strings.Contains(text, header[1]) {
 						t.Errorf("%.300q must say %s, and show no value", text, says)
 					}
 				}
 				within(t, "the refusals", time.Since(begun), 0, 0)
-				_, renewal := cl.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: lock.Version, NewTTL: longTTL})
-				_, release := cl.Release(ctx, releaseOf(lock))
-				wantNoError(t, errors.Join(renewal, release))
-				wantFree(t, c.Client(), "a")
+				give(t, cl, lock) // it is still held
 			}, testcluster.WithGRPC())
 		})
 	}

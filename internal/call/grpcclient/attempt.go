@@ -87,12 +87,7 @@ func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 	ctx, sent := withMark(w.ctx)
 	ctx, end := x.askForQueueNews(ctx)
 	defer end()
-	err := x.invoke(ctx, message, sent)
-	if isRefusedHeader(ctx, err, sent.Load()) && x.servesGrant() {
-		ctx = withSendableHeaders(ctx)
-		err = x.invoke(ctx, message, sent)
-	}
-	if err != nil {
+	if err := x.invoke(ctx, message, sent); err != nil {
 		return x.conclude(ctx, nil, err, sent.Load())
 	}
 	x.result = ResultOf(x.answer)

@@ -33,7 +33,8 @@ func traceIn(all metadata.MD) metadata.MD {
 	trace := metadata.MD{}
 	for _, key := range [...]string{"traceparent", "tracestate"} {
 		value := strings.Join(all[key], ",")
-		if value == "" || len(value) > maxTraceHeader || isUnprintable(value) {
+		isUnprintable := strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' })
+		if value == "" || len(value) > maxTraceHeader || isUnprintable {
 			break // a state means nothing without its parent
 		}
 		trace[key] = all[key]

@@ -83,7 +83,7 @@ func (c *clusterClient) callLock(ctx context.Context, op string, fault *input.Fa
 	return f
 }
 
-// endsFirst reports whether an Acquire ends as soon as Close begins. A hold checks its grant itself,
+// endsFirst reports whether an Acquire ends as soon as Close has drained the runs. A hold checks its grant itself,
 // and work under a lock may be what Close waits for.
 func endsFirst(ctx context.Context, waits bool) bool {
 	return waits && callctx.OptionsOf(ctx).Request == nil && ctx.Value(workKey{}) == nil
@@ -128,8 +128,7 @@ func (c *clusterClient) Leases() *callctx.Leases { return c.leases }
 
 // Close first waits for the releases that are due, as the Close of a member does.
 func (c *clusterClient) Close() error {
-	c.BeginClose()
-	c.releases.Await(nil)
+	c.releases.AwaitAndTell(nil, c.BeginClose)
 	return c.Client.Close()
 }
 

@@ -45,10 +45,9 @@ import (
 // flight with [ErrClientClosed], withdraws those that have a RequestID and may have been applied, and
 // closes the connections. That takes another three seconds at most.
 //
-// Once the runs have drained, only the work that Close still waits for can get more locks, with a context
-// derived from its own. Any other call of Do, Hold, Lead, a mutex or a handle gives a new grant back, and
-// returns ErrClientClosed. An Acquire that may wait fails as soon as Close begins, unless its context is
-// that of work under a lock.
+// Once the runs have drained, only work that already has a lock can get more, with a context derived from
+// its own. Any other call of Do, Hold, Lead, a mutex or a handle gives a new grant back, and returns
+// ErrClientClosed. Any other Acquire that may wait fails with that error at once.
 //
 // If cfg is invalid, the error wraps [ErrInvalidArgument]. It also wraps a [*ValidationError] for
 // each invalid field, or the underlying error for TLS, TLSFiles or DialOptions.

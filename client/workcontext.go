@@ -39,15 +39,15 @@ func outerWork(parent context.Context) *workContext {
 	return outer
 }
 
-// isWindingUp reports whether ctx belongs to work that was told to stop, and still has a lock of the client
-// with these releases. Such work cleans up with context.WithoutCancel, which outerWork does not see through.
-func isWindingUp(ctx context.Context, releases *callctx.Releases) bool {
+// isUnderLock reports whether ctx belongs to work that still has a lock of the client with these
+// releases. Work that was told to stop cleans up with context.WithoutCancel, which outerWork does not see through.
+func isUnderLock(ctx context.Context, releases *callctx.Releases) bool {
 	work, ok := ctx.Value(workKey{}).(*workContext)
 	if !ok {
 		return false
 	}
 	holds := len(work.set) > 0 && work.set[0].releases() == releases && work.set[0].look() == nil
-	return holds && work.Err() != nil || isWindingUp(work.Context, releases)
+	return holds || isUnderLock(work.Context, releases)
 }
 
 func (c *workContext) Value(key any) any {

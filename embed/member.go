@@ -210,8 +210,8 @@ func (m *Member) Leave() { m.core.Leave() }
 //
 // Close then waits up to 3 s for releases in progress, and for work under [client.Do],
 // [client.Lead] or a mutex.Set whose context is done. A Set also releases the idle locks that it
-// keeps. Other instances can then acquire those locks immediately. From this step on, only that work
-// can get more locks, with a context derived from its own. Any other call of Do, Hold,
+// keeps. Other instances can then acquire those locks immediately. From this step on, only work that
+// already has a lock can get more, with a context derived from its own. Any other call of Do, Hold,
 // Lead, a mutex or a handle gives a new grant back, and returns [client.ErrClientClosed].
 //
 // If all instances stop together, the last voter then serves until the others have come this far, too.

@@ -140,16 +140,36 @@ func TestWorkThatCloseWaitsForMayTakeLocks(t *testing.T) {
 			_, err := client.Once(t.Context(), cl, "job", time.Hour, func(ctx context.Context, token int64) error {
 				close(runs)
 				time.Sleep(time.Second / 2)
-				unrelated := client.Do(context.Background(), cl, "unrelated", noWork) // as a pool of workers would
-				return errors.Join(unrelated, takeMore(ctx, token))
+				inPool := takeMore(context.Background(), 0) // as a pool of workers would
+				return errors.Join(inPool, takeMore(ctx, token))
 			})
 			wantNoError(t, err)
 		}()
 		<-runs
 		windUp(t, cl, takeMore)
 		closer(t, cl)()
-		for _, lock := range []string{"job", "due", "plain", "nested", "inner", "unrelated"} {
+		for _, lock := range []string{"job", "due", "plain", "nested", "inner"} {
 			wantFree(t, c.Client(), lock)
 		}
+	})
+}
+
+func TestHolderOfAMutexMayTakeLocksDuringClose(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		set := mutex.New(cl)
+		ctx, stop := context.WithCancel(t.Context())
+		wantNoError(t, set.Lock(ctx, "a"))
+		work, _, _ := set.Holder("a")
+		stop()
+		var cleanUp sync.WaitGroup
+		cleanUp.Go(func() {
+			time.Sleep(time.Second)
+			wantNoError(t, client.Do(context.WithoutCancel(work), cl, "b", noWork))
+			wantNoError(t, set.Unlock(t.Context(), "a"))
+		})
+		closer(t, cl)()
+		cleanUp.Wait()
+		wantFree(t, c.Client(), "a")
+		wantFree(t, c.Client(), "b")
 	})
 }

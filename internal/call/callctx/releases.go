@@ -125,7 +125,10 @@ func (r *Releases) Done(key any) {
 // Await lets each [Run] drain. It then returns when no release is under way or due, after ReleaseWait,
 // or when ended is closed. Other work that goes on is not waited for. Nor is work that begins later,
 // so a steady load delays nothing. A further call only waits for the first.
-func (r *Releases) Await(ended <-chan struct{}) {
+func (r *Releases) Await(ended <-chan struct{}) { r.AwaitAndTell(ended, func() {}) }
+
+// AwaitAndTell is Await. If it is the first, it calls drained when no run is left to wait for.
+func (r *Releases) AwaitAndTell(ended <-chan struct{}, drained func()) {
 	awaited, isFirst := r.beginAwait()
 	if !isFirst {
 		select {
@@ -148,6 +151,7 @@ func (r *Releases) Await(ended <-chan struct{}) {
 		}
 	}
 	r.drained.Store(true)
+	drained()
 	if len(open) == 0 {
 		return
 	}

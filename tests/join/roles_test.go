@@ -126,8 +126,11 @@ func checkCallsSurvive(t *testing.T, own, other client.Client, change func()) {
 	cancels[cancelled]()
 	time.Sleep(2 * ttl)
 	check(t, held.Err())
-	if ended := len(errs); ended != 1 || !errors.Is(<-errs, context.Canceled) {
+	if ended := len(errs); ended != 1 {
 		t.Fatalf("only the cancelled call must have ended; %d have", ended)
+	}
+	if err := <-errs; !errors.Is(err, context.Canceled) {
+		t.Fatalf("the cancelled call has returned %v", err)
 	}
 	if queue := clustertest.QueueOf(t, other, "a"); len(queue) != waiters-1 {
 		t.Errorf("the queue is %v", queue)

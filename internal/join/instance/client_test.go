@@ -2,12 +2,17 @@ package instance
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/pb"
 )
 
 func TestCallsTellWhyThereIsNoCluster(t *testing.T) {
@@ -43,6 +48,28 @@ func TestNoClusterMayAlsoBeALostOne(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), advice) {
 				t.Errorf("the status lacks %q: %v", advice, err)
 			}
+		}
+	})
+}
+
+// The node's error cannot name a context that ends after the node has returned.
+func TestCallThatIsCancelledAsItLosesItsLeaderSaysSo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := leaderFirst(newSite(t, "a").found("a"))[0]
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		loseLeaderOnce := func(cl client.Client, ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+			if ctx.Err() != nil {
+				return cl.Acquire(ctx, req)
+			}
+			cancel()
+			unknown := fmt.Errorf("%w: %w", client.ErrUnavailable, client.ErrOutcomeUnknown)
+			return nil, client.NewClientError("Acquire", unknown, pb.ErrorCode_UNAVAILABLE, failure.OutcomeUnknown.Details())
+		}
+		req := &client.AcquireRequest{LockID: "orders", ClientID: "me", RequestID: "r", TTL: time.Minute, Wait: true}
+		_, err := in.Client().(hostClient).send(ctx, hostCall{op: retry.Acquire, waits: true}, loseLeaderOnce, req)
+		if !errors.Is(err, context.Canceled) || !errors.Is(err, client.ErrOutcomeUnknown) {
+			t.Errorf("the call returns %v", err)
 		}
 	})
 }

@@ -87,6 +87,7 @@ func TestClientBehindABalancerDialsOnlyWhenItIsRefused(t *testing.T) {
 		cl := dialBalancer(t, b)
 		held, err := client.Hold(t.Context(), cl, "busy")
 		check(t, err)
+		synctest.Wait() // the call has needed only the first of the client's two connections
 		dials := func(period time.Duration) int {
 			before := b.Connections()
 			for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {

@@ -58,6 +58,7 @@ func TestOneLeadsAndAllKnowWho(t *testing.T) {
 		if err := a.Run(f.Context(), nil); !errors.Is(err, client.ErrInvalidArgument) {
 			f.Errorf("a second Run: %v", err)
 		}
+		synctest.Wait() // what other goroutines allocate counts, too
 		if n := testing.AllocsPerRun(10, func() { a.IsLeader() }); n != 0 {
 			f.Errorf("IsLeader makes %v allocations", n)
 		}

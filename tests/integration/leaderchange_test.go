@@ -247,36 +247,47 @@ func TestClientLeavesAMemberThatIsClosing(t *testing.T) {
 func TestRepeatEndsWithTheRequestTimeout(t *testing.T) {
 	costly(t)
 	const requestTimeout, wait = 30 * time.Second, time.Second
-	for name, heals := range map[string]bool{"is sent": true, "is held": false} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
-				leader, there := c.Leader(), follower(c)
-				cl := c.Node(there).Client()
-				held := hold(t, cl, "a", "me")
-				c.HangDisk(there)
-				c.HangDisk(3 - leader - there)
-				begun := time.Now()
-				renewal := make(chan outcome, 1)
-				go func() {
-					_, err := cl.Renew(t.Context(), &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: time.Hour})
-					renewal <- outcome{Err: err, At: time.Now()}
-				}()
-				waiter := waiting(t.Context(), cl, client.AcquireRequest{LockID: "a", ClientID: "you", WaitTimeout: wait})
-				time.Sleep(requestTimeout - 2*time.Second)
-				c.Isolate(there)
-				time.Sleep(time.Second)
-				if heals {
-					c.Heal()
-				}
-				for limit, call := range map[time.Duration]<-chan outcome{requestTimeout: renewal, requestTimeout + wait: waiter} {
-					o := ended(t, call, time.Minute)
-					if took := o.At.Sub(begun); !errors.Is(o.Err, client.ErrOutcomeUnknown) || took > limit+2*tick {
-						t.Errorf("a call that has %v ends after %v with %v", limit, took, o.Err)
+	// Each call has its own cluster: while one entry hangs, the leader proposes no other.
+	for op, call := range map[string]struct {
+		limit time.Duration
+		send  func(context.Context, client.Client, *client.Lock) error
+	}{
+		"a renewal": {requestTimeout, func(ctx context.Context, cl client.Client, held *client.Lock) error {
+			_, err := cl.Renew(ctx, &client.RenewRequest{LockID: "a", ClientID: "me", Version: held.Version, NewTTL: time.Hour})
+			return err
+		}},
+		"a wait": {requestTimeout + wait, func(ctx context.Context, cl client.Client, _ *client.Lock) error {
+			return (<-waiting(ctx, cl, client.AcquireRequest{LockID: "a", ClientID: "you", WaitTimeout: wait})).Err
+		}},
+	} {
+		for name, heals := range map[string]bool{"is sent": true, "is held": false} {
+			t.Run(op+" "+name, func(t *testing.T) {
+				bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+					leader, there := c.Leader(), follower(c)
+					cl := c.Node(there).Client()
+					held := hold(t, cl, "a", "me")
+					c.HangDisk(there)
+					c.HangDisk(3 - leader - there)
+					begun := time.Now()
+					result := make(chan outcome, 1)
+					go func() {
+						err := call.send(t.Context(), cl, held)
+						result <- outcome{Err: err, At: time.Now()}
+					}()
+					time.Sleep(requestTimeout - 2*time.Second)
+					c.Isolate(there)
+					time.Sleep(time.Second)
+					if heals {
+						c.Heal()
 					}
-				}
-				c.Heal()
+					o := ended(t, result, time.Minute)
+					if took := o.At.Sub(begun); !errors.Is(o.Err, client.ErrOutcomeUnknown) || took > call.limit+2*tick {
+						t.Errorf("a call that has %v ends after %v with %v", call.limit, took, o.Err)
+					}
+					c.Heal()
+				})
 			})
-		})
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -496,6 +497,7 @@ func TestUnreadEndOfARenewalAfterASuspend(t *testing.T) {
 				leader := c.Leader()
 				cl := c.ClientOn(leader)
 				held := take(t, cl, &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: ttl})
+				synctest.Wait() // no message may be left for the leader, so that the renewal is its first turn after the suspend
 				c.Delay((leader+1)%3, leader, trip, 0)
 				c.Delay((leader+2)%3, leader, trip, 0)
 				c.Pause(leader)

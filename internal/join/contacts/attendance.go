@@ -40,7 +40,8 @@ func (a *Attendance) Update(now time.Time, heard []Contact, timeout time.Duratio
 	for _, c := range heard {
 		last := a.byID[c.ID]
 		c.Process = cmp.Or(c.Process, last.Process)
-		if hasRestarted := last.Process != 0 && c.Process != last.Process; hasRestarted && !last.Closing {
+		hasRestarted, hadClosed := last.Process != 0 && c.Process != last.Process, last.Closing || c.closed == last.Process
+		if hasRestarted && !hadClosed {
 			lost = append(lost, Lost{Name: c.Name, Restarted: true})
 		}
 		a.byID[c.ID] = c

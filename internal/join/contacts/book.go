@@ -23,6 +23,8 @@ type Contact struct {
 	Started time.Time
 	// Process is new at each start. It is 0 if the message does not tell it.
 	Process uint64
+
+	closed uint64 // the last process that has said that it closes; its successor may be heard at once
 }
 
 // Book has the last message of each instance.
@@ -38,9 +40,12 @@ func (b *Book) Note(c Contact) (news bool) {
 	if b.byID == nil {
 		b.byID = map[uint64]Contact{}
 	}
-	news = b.byID[c.ID].Report != c.Report
+	last := b.byID[c.ID]
+	if c.closed = last.closed; c.Closing {
+		c.closed = cmp.Or(c.Process, last.Process)
+	}
 	b.byID[c.ID] = c
-	return news
+	return last.Report != c.Report
 }
 
 // Within returns the instances that were heard within d, the latest first. It forgets those that are silent for forgetAfter.

@@ -223,10 +223,15 @@ func (t *Transport) refusal(err error, link *link) error {
 	otherService := status.Code(err) == codes.Unimplemented
 	if err = explain(err, link); otherService {
 		err = fmt.Errorf("%v; check that the address is the member's peer port, not its client port", err) // not %w: logs show only the innermost error
-	} else if why := link.why(); t.tls == nil && (errors.Is(why, io.EOF) || sockerr.Is(why, syscall.ECONNRESET)) {
+	} else if why := link.why(); t.tls == nil && hasHungUp(why) {
 		err = fmt.Errorf("the peer closed the connection (does it expect TLS?); %v", certs.ErrOneSided)
 	}
 	return fmt.Errorf("open the stream: %w", err)
+}
+
+// hasHungUp reports whether the peer has closed the connection. A read or a write may notice that first.
+func hasHungUp(err error) bool {
+	return errors.Is(err, io.EOF) || sockerr.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // handOver is a dialer for a single use.

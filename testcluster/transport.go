@@ -33,7 +33,11 @@ func send[T any](ctx context.Context, c *Client, call retry.Call, try attempt[T]
 	defer c.machine.waitWhilePaused()
 	call.Clock, call.Begun = c.Clock(), c.Clock().Now()
 	if c.remote != nil && !c.cluster.isOver() {
-		return try(ctx, c.remote, call)
+		result, err := try(ctx, c.remote, call)
+		wasUnsent := errors.Is(err, client.ErrClientClosed) && !errors.Is(err, client.ErrOutcomeUnknown)
+		if !wasUnsent || !c.cluster.isOver() { // otherwise it fails like any call after the end of the test
+			return result, err
+		}
 	}
 	call.Policy, call.Closed, call.Timeout = c.retryPolicy(), c.cluster.over, requestTimeout
 	t := transport[T]{Call: call, client: c, attempt: try}

@@ -17,7 +17,7 @@ import (
 
 // A disk that fails must be the kernel's doing to be believed, and what makes it
 // fail is the whole process's: so these tests run themselves again, in a process
-// whose only answer is its exit code.
+// whose answer is a number.
 const (
 	childEnv = "RAFTLOCK_WALSTORE_CHILD" // how the disk is to fail
 	dirEnv   = "RAFTLOCK_WALSTORE_DIR"
@@ -36,7 +36,11 @@ const (
 
 func init() {
 	if os.Getenv(childEnv) != "" {
-		os.Exit(child())
+		answer := child()
+		if os.Getenv(childEnv) != childLives { // all of its writes are counted
+			fmt.Println(answer)
+		}
+		os.Exit(answer)
 	}
 }
 
@@ -150,12 +154,14 @@ func runChild(t *testing.T, dir, fault string, args ...string) (acknowledged int
 	args = append(args, self)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env = append(os.Environ(), childEnv+"="+fault, dirEnv+"="+dir)
-	output, err := cmd.CombinedOutput()
-	code := cmd.ProcessState.ExitCode()
-	if code < 0 || code >= childWrong {
-		t.Fatalf("child: %v\n%s", err, output)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	output, exit := cmd.Output() // the exit code may be strace's own, or that of a panic
+	answer, err := strconv.Atoi(strings.TrimSpace(string(output)))
+	if err != nil || answer == childWrong {
+		t.Fatalf("child: %v\n%s%s", exit, output, &stderr)
 	}
-	return code
+	return answer
 }
 
 // startedDir is a directory after Bootstrap, with a term begun.

@@ -547,7 +547,7 @@ func TestHandOverGoesOnToTheNextMember(t *testing.T) {
 				})
 				time.Sleep(2 * election)
 				old := c.Leader()
-				c.DelayDisk(3-old, 2*beat, 0)
+				c.DelayDisk(3-old, tick, 0) // it may need three writes to be elected, and has one election timeout
 				if err := leave(t, c, old); err != nil {
 					t.Fatal(err)
 				}

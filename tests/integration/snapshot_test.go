@@ -162,7 +162,7 @@ func TestSnapshotTransferThatHangs(t *testing.T) {
 		cl := c.ClientOn(lead)
 		// The follower must first write what is committed. If its log hung, too, it would
 		// refuse each further transfer at once, and no poll would see one.
-		time.Sleep(2 * beat)
+		time.Sleep(2 * election)
 		c.Isolate(behind)
 		churn(t, cl, 100)
 		c.HangDisk(behind)

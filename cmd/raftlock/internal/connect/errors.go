@@ -67,8 +67,8 @@ var dialling = regexp.MustCompile(`connection error: desc = "transport: Error wh
 var refusedOnWindows = regexp.MustCompile(`connectex: (No connection could be made because the target machine actively refused it|Connection refused)\.`)
 
 // hungUp is what gRPC says when a member closes a connection that does not begin as it
-// expects.
-var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"`)
+// expects. A read or a write may notice that first.
+var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"|write tcp \S+ write: (broken pipe|connection reset by peer)`)
 
 // cutOff is what gRPC says when a connection ends later. A peer port causes that, too.
 var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ read: connection reset by peer)`)

@@ -24,6 +24,17 @@ func TestReasonHasNoTextOfGRPC(t *testing.T) {
 	}
 }
 
+func TestHangUpGetsAdviceWhoeverNoticesIt(t *testing.T) {
+	for _, text := range []string{
+		`connection error: desc = "error reading server preface: EOF"`,
+		"write tcp 127.0.0.1:50000->127.0.0.1:7001: write: broken pipe",
+	} {
+		if got := Reason(errors.New(text)); !strings.Contains(got, "if it uses TLS, give --ca") {
+			t.Errorf("%q becomes %q", text, got)
+		}
+	}
+}
+
 func TestExplainNamesThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})

@@ -186,9 +186,10 @@ func TestSlowDiskIsNoOverload(t *testing.T) {
 func TestLeaderShedsTheCallsOfManySmallClients(t *testing.T) {
 	for _, mode := range []client.StreamMode{client.StreamOn, client.StreamOff} {
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			leader := c.Leader() // it may hand over later, because of its slow disk
 			clients := make([]client.Client, 12)
 			for i := range clients {
-				clients[i] = streaming(t, remoteBy(t, c, mode, nil, c.Leader()))
+				clients[i] = streaming(t, remoteBy(t, c, mode, nil, leader))
 			}
 			hold(t, clients[0], "first", "me")
 			delayDisks(c, 200*time.Millisecond)
@@ -197,7 +198,7 @@ func TestLeaderShedsTheCallsOfManySmallClients(t *testing.T) {
 			served()
 			time.Sleep(time.Second)
 			wantNoTrace(t, clients[1], shed)
-			if n := c.Node(c.Leader()).Metrics(t.Context()).AcquiresShed; n != 1 {
+			if n := c.Node(leader).Metrics(t.Context()).AcquiresShed; n != 1 {
 				t.Errorf("the leader counts %d calls as shed, want 1", n)
 			}
 		}, testcluster.WithGRPC())

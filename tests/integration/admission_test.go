@@ -173,6 +173,7 @@ func TestForwardedWaitsTakeNoPlace(t *testing.T) {
 func TestSlowDiskIsNoOverload(t *testing.T) {
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		hold(t, cl, "held", "holder")
+		synctest.Wait() // a follower that has yet to write that grant could not answer a read
 		delayDisks(c, 90*time.Millisecond)
 		crowd(30, func(int) {
 			if _, err := client.Hold(limit(t, 80*time.Millisecond), cl, "held"); !errors.Is(err, client.ErrLockHeld) {

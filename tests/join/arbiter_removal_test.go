@@ -126,7 +126,9 @@ func TestTakeoverKeepsTheRecordsThatADatabaseHasLost(t *testing.T) {
 		time.Sleep(time.Second)
 		s.Kill(s.Settle()[:2]...)
 		failOver()
-		if s.servesWithin(healTime); s.runsOnce("once", time.Hour) {
+		// The survivor may know of a lost write. If the store names no primary, it takes that for a restore,
+		// and vacates the record when its mandate ends. The wait begins again then.
+		if s.servesWithin(arbiterGrace + healTime); s.runsOnce("once", time.Hour) {
 			t.Error("the work has run again")
 		}
 	})

@@ -54,7 +54,8 @@ type AcquireRequest struct {
 	// kept in two cases:
 	//
 	//   - Another client has sent the same request, even if no caller uses the grant. All clients
-	//     of one Node count as one client. A client that leaves thousands of grants unreleased may
+	//     of one Node count as one client. With Join or an arbiter, a call that outlasts its
+	//     leader may count as two. A client that leaves thousands of grants unreleased may
 	//     count as a different one in a later call.
 	//   - This client has already returned the grant to a caller, and the cancelled call's Attempt
 	//     is at most 1.

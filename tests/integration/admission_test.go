@@ -213,8 +213,10 @@ func TestRepeatNeedsNoPlace(t *testing.T) {
 		hold(t, cl, "first", "me")
 		delayDisks(c, fsync)
 		defer takeFreeLocks(t, 4*gatePlaces, cl)()
-		if _, err := cl.Acquire(limit(t, 5*fsync), &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Attempt: 2}); err != nil {
-			t.Error(err)
+		begun := time.Now() // with a short deadline, a remote client would give each member only a part of it
+		_, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", RequestID: "r", Attempt: 2})
+		if took := time.Since(begun); err != nil || took > 4*fsync {
+			t.Errorf("the repeat has returned %v after %v", err, took)
 		}
 	})
 }

@@ -74,6 +74,7 @@ func elusiveSteps() serveFunc {
 			_ = testcluster.Step(ctx)
 		}
 		_ = lead(ctx, p)
+		time.Sleep(100 * time.Millisecond) // while its release is under way, the step would count as a write under the lock
 		return testcluster.Step(ctx)
 	}
 }

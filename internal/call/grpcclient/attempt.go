@@ -64,6 +64,9 @@ func (x *exchange) attemptTimeout(ctx context.Context, others int) time.Duration
 	return max(limit/2, runqueue.Stretch(time.Millisecond)) // not their sum: a renewal's limit has the allowance already
 }
 
+// retired says that an endpoint has left the pool since the call chose it. A redial may have replaced it.
+var retired = failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "its connection is closed")
+
 // tryUnary makes an attempt at x.at.
 func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 	c, e := x.client, x.at
@@ -79,7 +82,7 @@ func (x *exchange) tryUnary(ctx context.Context) *failure.Failure {
 		return f
 	}
 	if x.Sent = c.clock.Now(); !c.pool.use(e) {
-		return failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "its connection is closed")
+		return retired
 	}
 	defer c.pool.done(e)
 	w := x.watch(ctx, x.lane.conn(), size, len(x.rest))

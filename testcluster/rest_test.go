@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -43,12 +44,12 @@ func TestIdleMembersSkipVirtualTime(t *testing.T) {
 }
 
 func TestRestChangesNoInstant(t *testing.T) {
-	// What is due at one instant happens in any order. That can cost a millisecond; a skipped tick costs ten.
-	isSame := func(a, b time.Duration) bool { return (a - b).Abs() <= time.Millisecond }
+	// With two processors, what is due at one instant happens in any order. That can cost a millisecond.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for idle := time.Second; idle < time.Second+clustertest.Election; idle += testsize.Raced(clustertest.Election, 13*time.Millisecond) {
 		t.Run(fmt.Sprint(idle), func(t *testing.T) {
 			with, without := instants(t, idle), instants(t, idle, clustertest.WithoutRest())
-			if !slices.EqualFunc(with, without, isSame) {
+			if !slices.Equal(with, without) {
 				t.Errorf("a grant ends, a leader steps down, a grant has left after a failover: %v with rests, %v without", with, without)
 			}
 		})

@@ -121,14 +121,13 @@ func TestTakeoverKeepsTheRecordsThatADatabaseHasLost(t *testing.T) {
 	mostlyIdle(t)
 	onBothStores(t, 3, func(t *testing.T, s *site) {
 		s.runsOnce("earlier", time.Hour)
+		time.Sleep(time.Second) // a new voter writes the record; if it lost that write, it would wait as after a restore
 		failOver := s.Arbiter().Backup()
 		s.runsOnce("once", time.Hour)
 		time.Sleep(time.Second)
 		s.Kill(s.Settle()[:2]...)
 		failOver()
-		// The survivor may know of a lost write. If the store names no primary, it takes that for a restore,
-		// and vacates the record when its mandate ends. The wait begins again then.
-		if s.servesWithin(arbiterGrace + healTime); s.runsOnce("once", time.Hour) {
+		if s.servesWithin(healTime); s.runsOnce("once", time.Hour) {
 			t.Error("the work has run again")
 		}
 	})

@@ -8,6 +8,11 @@ import (
 // MaxRecordBytes is the size of the largest record that a [Store] must accept.
 const MaxRecordBytes = 96 << 10
 
+// PublicPrefix begins each version of a record that anybody may read. Members then keep the errors of jobs
+// out of that record, and refuse client.Once, whose names it would show. The mark is part of the version,
+// because even a wrapper that hides all else of its store passes that on.
+const PublicPrefix = "public:"
+
 // ErrConflict is returned by [Store.Swap] if the record no longer has the expected version. The
 // caller loads it again.
 var ErrConflict = errors.New("the arbiter's record has changed")

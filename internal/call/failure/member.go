@@ -69,6 +69,10 @@ func NoRoomForWork(limit int) *Failure {
 		"its limit is %d KiB, compressed; use shorter periods, fewer jobs, or a SQL arbiter, which has no such limit", limit>>10)
 }
 
+// PublicArbiter refuses Once, whose name would stand in a record that anybody may read.
+var PublicArbiter = Explained(pb.ErrorCode_PERMISSION_DENIED, OutcomeRefused, "anybody may read the arbiter's record, which would show the names of Once: "+
+	"deny anonymous reads of the arbiter's key in the bucket's policy, and then restart the instances")
+
 // Why a membership request is refused. It stands in the details, under DetailChange.
 const (
 	DetailChange = "change"

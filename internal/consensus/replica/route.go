@@ -66,6 +66,8 @@ func (r *Replica) enqueue(c *Call) {
 		r.answer(c, Reply{Failure: failure.Paused(left)})
 	case r.exceedsMandate(c):
 		r.awaitArbiter(c)
+	case r.mandate.IsPublic && beginsOnce(&c.Cmd):
+		r.answer(c, Reply{Failure: failure.PublicArbiter})
 	case r.lacksRoom(&c.Cmd):
 		r.answer(c, Reply{Failure: failure.NoRoomForWork(r.work.saved.Limit)})
 	case r.waiters.refuses(c, r.cfg.Limits.Pending):

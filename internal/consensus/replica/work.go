@@ -225,7 +225,7 @@ func (r *Replica) answerSaved() {
 	w.calls = slices.DeleteFunc(w.calls, func(c unsavedCall) (isAnswered bool) {
 		switch {
 		case c.index <= w.saved.Index && w.saved.LeftOut[c.write.lock]:
-			r.answer(c.Call, Reply{Failure: failure.NoRoomForWork(w.saved.Limit).StillUnknown()})
+			r.answer(c.Call, Reply{Failure: r.whyLeftOut(&c.result).StillUnknown()})
 		case c.index > w.saved.Index && !w.pending[c.write].isSaved:
 			return false
 		case c.leaving != 0: // an answer with the grant would count as unheard, and end the record
@@ -239,6 +239,13 @@ func (r *Replica) answerSaved() {
 	for _, write := range heard {
 		delete(w.pending, write)
 	}
+}
+
+func (r *Replica) whyLeftOut(res *command.Result) *failure.Failure {
+	if r.mandate.IsPublic && !input.IsJobOwner(res.Lock.Owner) {
+		return failure.PublicArbiter
+	}
+	return failure.NoRoomForWork(r.work.saved.Limit)
 }
 
 // WorkSaved answers the calls that have waited for it.
@@ -294,6 +301,11 @@ func (r *Replica) lacksRoom(c *command.Command) bool {
 	}
 	w.promised[c.Lock] = asked
 	return false
+}
+
+// beginsOnce is true for the renewal with which Once tests its period, before it takes its lock. No grant has that token.
+func beginsOnce(c *command.Command) bool {
+	return c.Kind == command.Renew && c.Version == 1 && strings.HasSuffix(c.Lock, input.DoneSuffix) && !input.IsJobOwner(c.Client)
 }
 
 // beginsNewWork is true for the renewal with which Once tests its period, and for a job's first record or pause.

@@ -253,13 +253,12 @@ func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 // transport and the storage. It returns the first error from closing those. Further calls wait for
 // the first, and return the same result.
 //
-// If client.Do has just returned, Close first waits for the commit of its release. That takes a few
-// milliseconds, or up to 3 s more if the leader fails just then.
+// Before that, Close waits up to 3 s for work under a lock, and for its release, by [the rules of
+// each Close]. A job's run gets no further time to drain. Close releases no lock that is still in use.
 //
-// Close does not release any locks. Helpers such as client.Hold withdraw their requests when they
-// return, so let them return first. Otherwise a lock may stay held until its TTL expires.
+// [the rules of each Close]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#closing
 func (n *Node) Close() error {
-	n.local.AwaitEarlyReleases()
+	n.local.AwaitReleases()
 	limit := n.life.Clock.NewTimer(closeLimit)
 	defer limit.Stop()
 	n.mu.Lock()

@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/call/shutdown"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -27,7 +28,6 @@ type clusterClient struct {
 	logger         *slog.Logger
 	requestTimeout time.Duration
 	metrics        *counters // nil when off
-	releases       callctx.Releases
 	leases         *callctx.Leases
 	listeners      sync.Map
 	outageLog      loglimit.Limiter
@@ -76,17 +76,20 @@ func (c *clusterClient) callLock(ctx context.Context, op string, fault *input.Fa
 		owned.Strings(&request.LockID, &request.ClientID)
 	}
 	hedge := op == "Renew" && callctx.OptionsOf(ctx).Only != nil // it is no call of its own
-	f := c.InvokeLock(ctx, grpcclient.Options{Quiet: hedge, EndsFirst: endsFirst(ctx, request.Wait)}, request, answer)
+	f := c.InvokeLock(ctx, grpcclient.Options{Quiet: hedge, EndsAt: endsAt(ctx, request.Wait)}, request, answer)
 	if !hedge {
 		c.metrics.ended(op, f == nil, answer.Total)
 	}
 	return f
 }
 
-// endsFirst reports whether an Acquire ends as soon as Close has drained the runs. A hold checks its grant itself,
-// and work under a lock may be what Close waits for.
-func endsFirst(ctx context.Context, waits bool) bool {
-	return waits && callctx.OptionsOf(ctx).Request == nil && ctx.Value(workKey{}) == nil
+// endsAt is the phase of a Close that ends a lock call. A plain wait ends before the others, because nobody would
+// release its grant. A hold checks its grant itself, and work under a lock may be what Close waits for.
+func endsAt(ctx context.Context, waits bool) shutdown.Phase {
+	if waits && callctx.OptionsOf(ctx).Request == nil && ctx.Value(workKey{}) == nil {
+		return shutdown.Releasing
+	}
+	return shutdown.Withdrawing
 }
 
 // refuse returns the failure of a request that has a fault, and counts it. It returns nil if the call goes on.
@@ -120,17 +123,8 @@ func (c *clusterClient) LeaderTerms() callctx.LeaderTerms {
 // OutageLog implements callctx.Host.
 func (c *clusterClient) OutageLog() *loglimit.Limiter { return &c.outageLog }
 
-// Releases implements callctx.Host.
-func (c *clusterClient) Releases() *callctx.Releases { return &c.releases }
-
 // Leases implements callctx.Host.
 func (c *clusterClient) Leases() *callctx.Leases { return c.leases }
-
-// Close first waits for the releases that are due, as the Close of a member does.
-func (c *clusterClient) Close() error {
-	c.releases.AwaitAndTell(nil, c.BeginClose)
-	return c.Client.Close()
-}
 
 // SetRetryPolicy governs the repeats of calls that begin after it.
 func (c *clusterClient) SetRetryPolicy(policy RetryPolicy) {

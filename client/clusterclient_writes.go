@@ -71,7 +71,7 @@ func (c *clusterClient) acquire(ctx context.Context, req *AcquireRequest, answer
 		result.Acquired, result.Lock = true, lockOf(&answer.Grant, answer.Sent)
 		result.Remaining = c.confirm(ctx, result.Lock, &answer.Grant, req.Wait, answer.Timing)
 		switch {
-		case req.RequestID != "" && (c.IsClosed() || c.IsClosing() && endsFirst(ctx, req.Wait)):
+		case req.RequestID != "" && c.Releases().HasReached(endsAt(ctx, req.Wait)):
 			f = failure.ClientClosed.StillUnknown()
 		case req.RequestID != "" && ctx.Err() != nil:
 			f = failure.EndedBy(ctx.Err(), failure.OutcomeUnknown)
@@ -116,14 +116,14 @@ func (c *clusterClient) Release(ctx context.Context, req *ReleaseRequest) (*Rele
 	if req != nil && earlyrelease.IsAsked(ctx) && c.MayStream(ctx) { // an interceptor must not see a call outlast Do
 		own := *req
 		owned.Strings(&own.LockID, &own.ClientID, &own.Reason)
-		return earlyrelease.Run(ctx, &c.releases, c.Clock(), &ReleaseResult{Released: true},
+		return earlyrelease.Run(ctx, c.Releases(), c.Clock(), &ReleaseResult{Released: true},
 			func(ctx context.Context) (*ReleaseResult, error) { return c.Release(ctx, &own) })
 	}
 	req, missing := input.Present(req)
 	answer, result := new(grpcclient.LockResult), new(ReleaseResult)
 	if hasHadAnAnswer := c.DefaultTTL() != 0; hasHadAnAnswer { // otherwise it holds no lock, and Close must not wait for an address that is wrong
-		c.releases.Expect(result, nil)
-		defer c.releases.Done(result)
+		c.Releases().Expect(result)
+		defer c.Releases().Done(result)
 	}
 	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
 	f := c.callLock(ctx, "Release", cmp.Or(missing, checkRelease(req)), &grpcclient.LockRequest{

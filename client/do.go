@@ -36,7 +36,12 @@ func Do(ctx context.Context, c RaftLockClient, lockID string, fn func(ctx contex
 	if fn == nil {
 		return badArgument("Do", "fn", nil, "must not be nil")
 	}
-	h, err := hold(ctx, ctx, c, lockID, opts)
+	o, err := optionsOf(ctx, c, lockID, opts)
+	if err != nil {
+		return err
+	}
+	o.forWork = true
+	h, err := o.hold(ctx, ctx, c, clientenv.Clock(c).Now(), nil)
 	if err != nil {
 		return err
 	}
@@ -54,9 +59,7 @@ const (
 // workUnder calls fn under a hold and releases it, also when fn panics. After an error, a panic or a
 // cancellation, the release always waits for its commit, because the process may be about to end.
 func workUnder(ctx context.Context, h *Held, fn func(context.Context, int64) error, wait releaseWait) (result, loss error) {
-	releases := h.lease.releases()
-	releases.Expect(h, &h.ctx)
-	defer releases.Done(h)
+	defer h.lease.releases().Done(&h.ctx)                                // see holdOptions.forWork
 	defer func() { _ = afterWork(ctx, h.lease.client, h.set.release) }() // it goes on after a failure
 	result, loss = fn(&h.ctx, h.Token()), h.set.loss()
 	if succeeded := result == nil && loss == nil && ctx.Err() == nil; succeeded && wait == awaitOrder {
@@ -204,7 +207,7 @@ func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, h
 	if own, ok := handle.(*lockHandle); ok {
 		set, token = holderSet{own.last()}, own.last().version
 		set.onEnd(cancel) // only the lease corrects its timer after a sleep
-		own.last().releases().Expect(own, work)
+		own.last().releases().Expect(own)
 	} else if lock := handle.Lock(); lock != nil {
 		token = lock.Version
 	}

@@ -20,6 +20,9 @@ import (
 type HoldOption func(*holdOptions)
 
 type holdOptions struct {
+	// forWork: workUnder will release the hold. A Close expects that from before the grant is accepted, so it misses none.
+	forWork bool
+
 	ttl     time.Duration // 0 unless it was chosen; req has the default
 	maxHold time.Duration // 0 is no limit
 	req     AcquireRequest
@@ -166,17 +169,11 @@ type Held struct {
 // request, and a client from [Dial] keeps retrying that through an outage. If the withdrawal fails,
 // any lock that the request acquired expires after its TTL.
 func Hold(ctx context.Context, c RaftLockClient, lockID string, opts ...HoldOption) (*Held, error) {
-	return hold(ctx, context.WithoutCancel(ctx), c, lockID, opts)
-}
-
-// hold takes a lock for work whose context is a child of parent; ctx bounds the
-// wait alone.
-func hold(ctx, parent context.Context, c RaftLockClient, lockID string, opts []HoldOption) (*Held, error) {
 	o, err := optionsOf(ctx, c, lockID, opts)
 	if err != nil {
 		return nil, err
 	}
-	return o.hold(ctx, parent, c, clientenv.Clock(c).Now(), nil)
+	return o.hold(ctx, context.WithoutCancel(ctx), c, clientenv.Clock(c).Now(), nil)
 }
 
 // optionsOf applies the options, checks them and fills in the defaults.
@@ -223,7 +220,20 @@ func endedBefore(ctx context.Context, lockID string) error {
 // errNotNeeded is the error of a check that has found no work to do under the locks.
 var errNotNeeded = errors.New("the lock is not needed")
 
-// hold takes the locks, and then calls check unless that is nil. After an error of either, it
+// accept ends the requests of a hold, unless its client is closing.
+func (o *holdOptions) accept(h *Held) error {
+	if !o.forWork {
+		return h.set.handOver(nil)
+	}
+	h.lease.releases().Expect(&h.ctx)
+	err := h.set.handOver(nil)
+	if err != nil {
+		h.lease.releases().Done(&h.ctx)
+	}
+	return err
+}
+
+// hold takes the locks for work whose context is a child of parent, and then calls check unless that is nil. After an error of either, it
 // has released the locks. With WithWait it starts over if one of them has expired meanwhile.
 // That time counts from begun.
 func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun time.Time, check func(*Held) error) (*Held, error) {
@@ -237,7 +247,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 				guard(func() holderSet { return set }, func() { err = check(h) })
 			}
 			if err == nil {
-				err = o.explain(ctx, set.handOver(nil), 0)
+				err = o.explain(ctx, o.accept(h), 0)
 			}
 			if err == nil {
 				set.limit(o.maxHold)

@@ -203,16 +203,9 @@ func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler()
 // An instance that calls Leave at its start never votes or takes over, which suits a developer's machine.
 func (m *Member) Leave() { m.core.Leave() }
 
-// Close shuts the instance down gracefully. It first does what [Member.Leave] does.
-//
-// A run of a scheduled job or of [client.Once] then gets the rest of its time to drain, by default
-// 20 s from the end of its caller's context, or else from now. No new run starts.
-//
-// Close then waits up to 3 s for releases in progress, and for work under [client.Do],
-// [client.Lead] or a mutex.Set whose context is done. A Set also releases the idle locks that it
-// keeps. Other instances can then acquire those locks immediately. From this step on, only work that
-// already has a lock can get more, with a context derived from its own. Any other call of Do, Hold,
-// Lead, a mutex or a handle gives a new grant back, and returns [client.ErrClientClosed].
+// Close shuts the instance down gracefully, by [the rules of each Close]. It first does what
+// [Member.Leave] does. It then gives the runs of jobs their time to drain, by default 20 s from the end
+// of their context, and other work under a lock 3 s.
 //
 // If all instances stop together, the last voter then serves until the others have come this far, too.
 // Unless they use [Run], it waits for each only until LeaveTimeout has passed since its Leave.
@@ -224,6 +217,8 @@ func (m *Member) Leave() { m.core.Leave() }
 //
 // Close does not release locks that are still in use; they expire with their TTL. It is safe to
 // call Close more than once.
+//
+// [the rules of each Close]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#closing
 func (m *Member) Close() error {
 	m.closing.Do(func() {
 		m.running.Store(false)

@@ -1,7 +1,6 @@
 package mutex
 
 import (
-	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -38,9 +37,9 @@ func (s *Set) newGrant(r *request, held *client.Held) *grant {
 	}
 	releases := callctx.ReleasesOf(held.Context())
 	if s.keeps(r.entry) {
-		g.wanted, g.closing = held.Wanted(), releases.Closing()
+		g.wanted, g.closing = held.Wanted(), releases.Draining()
 	}
-	releases.Expect(g, grantWork{s, r.entry, g})
+	releases.Expect(g)
 	s.running.Join()
 	g.released = sync.OnceFunc(func() {
 		releases.Done(g)
@@ -59,25 +58,6 @@ func (s *Set) adopt(e *entry, g *grant) {
 			s.tend(e, g)
 		}()
 	}
-}
-
-// grantWork is the callctx.Work of a grant.
-type grantWork struct {
-	set   *Set
-	entry *entry
-	grant *grant
-}
-
-// Err is nil while a caller uses the grant, and has not been told to stop.
-func (w grantWork) Err() error {
-	w.set.mu.Lock()
-	u := w.entry.use
-	inUse := w.entry.grant == w.grant && u != nil && u.ctx != nil
-	w.set.mu.Unlock()
-	if !inUse {
-		return errLeft
-	}
-	return cmp.Or(u.ctx.Err(), u.caller.Err())
 }
 
 // isWanted needs the Set's mutex.

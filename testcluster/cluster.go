@@ -419,6 +419,7 @@ func (c *Cluster) stop(i int, take func(*faultyDisk) *raftlock.MemoryStorage) bo
 	if c.servers != nil {
 		defer c.servers.shut(clientAddress(i)).stop()
 	}
+	callctx.SkipReleases(node.Client())
 	m.warp.Resume()       // so that it can end
 	_ = transport.Close() // the network in memory has no error to tell
 	_ = node.Close()      // what the disk says to a member that has lost it is no news

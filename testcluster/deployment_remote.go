@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
@@ -87,7 +86,6 @@ func (i *Instance) close() error {
 		i.service.stop()
 	}
 	i.core.Leave()
-	callctx.AwaitReleases(i.core.Client(), i.core.Done())
 	i.core.AwaitDrains()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

@@ -26,7 +26,7 @@ func closer(t *testing.T, cl client.Client) func() {
 }
 
 func isDialled(cl client.Client) bool {
-	_, dialled := cl.(interface{ BeginClose() })
+	_, dialled := cl.(interface{ IsClosed() bool })
 	return dialled
 }
 
@@ -171,5 +171,85 @@ func TestHolderOfAMutexMayTakeLocksDuringClose(t *testing.T) {
 		cleanUp.Wait()
 		wantFree(t, c.Client(), "a")
 		wantFree(t, c.Client(), "b")
+	})
+}
+
+// workers are the ways to run a function under a lock.
+func workers(ctx context.Context, cl client.Client) map[string]func(lock string, work func()) error {
+	return map[string]func(string, func()) error{
+		"Do": func(lock string, work func()) error {
+			return client.Do(ctx, cl, lock, func(context.Context, int64) error { work(); return nil })
+		},
+		"mutex": func(lock string, work func()) error {
+			return mutex.New(cl).Do(ctx, lock, func(context.Context, int64) error { work(); return nil })
+		},
+		"DoWithLock": func(lock string, work func()) error {
+			return client.DoWithLock(ctx, cl, lock, "me", time.Minute, func(context.Context) error { work(); return nil })
+		},
+		"RunWithLock": func(lock string, work func()) error {
+			return client.RunWithLock(ctx, cl, lock, "me", time.Minute, time.Second, func(context.Context) error { work(); return nil })
+		},
+	}
+}
+
+func TestCloseWaitsForShortWorkThatWasNotToldToStop(t *testing.T) {
+	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+		closeClient := closer(t, cl)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		takes := 3 * time.Second / 2
+		for way, do := range workers(t.Context(), cl) {
+			takes += time.Second / 4 // so that none is covered by the others
+			d := takes
+			calls.Go(func() { wantNoError(t, do(way, func() { time.Sleep(d) })) })
+		}
+		time.Sleep(time.Second / 2)
+		begun := time.Now()
+		closeClient()
+		if took := time.Since(begun); took > takes {
+			t.Errorf("Close has taken %v, and the work only %v", took, takes)
+		}
+		for way := range workers(t.Context(), cl) {
+			wantFree(t, c.Client(), way)
+		}
+	})
+}
+
+func TestCloseWaitsThreeSecondsForLongWorkAndNotForALeader(t *testing.T) {
+	for way, want := range map[string]time.Duration{"Do": callctx.ReleaseWait, "Lead": 0} {
+		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+			cl := remote(t, c, nil, 0, 1, 2)
+			ctx, stop := context.WithCancel(t.Context())
+			var call sync.WaitGroup
+			defer call.Wait()
+			defer stop()
+			run := client.Do
+			if way == "Lead" {
+				run = client.Lead
+			}
+			call.Go(func() { _ = run(ctx, cl, "a", func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil }) })
+			time.Sleep(time.Second)
+			begun := time.Now()
+			wantNoError(t, cl.Close())
+			if took := time.Since(begun); took < want || took > want+beat {
+				t.Errorf("beside %s, Close has taken %v, want %v", way, took, want)
+			}
+		}, testcluster.WithGRPC())
+	}
+}
+
+func TestCloseOfANodeWaitsForShortWork(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
+		closing := (c.Leader() + 1) % 3
+		node := c.Node(closing)
+		var call sync.WaitGroup
+		defer call.Wait()
+		call.Go(func() {
+			wantNoError(t, workers(t.Context(), c.ClientOn(closing))["Do"]("a", func() { time.Sleep(2 * time.Second) }))
+		})
+		time.Sleep(time.Second)
+		wantNoError(t, node.Close())
+		c.Crash(closing) // so the test cluster expects its end
+		wantFree(t, c.ClientOn(c.Leader()), "a")
 	})
 }

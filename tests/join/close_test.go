@@ -63,7 +63,8 @@ func TestCloseWaitsForWorkThatWasToldToStop(t *testing.T) {
 }
 
 func TestCloseFreesNoLockWhoseWorkGoesOn(t *testing.T) {
-	for told, takes := range map[bool]time.Duration{false: time.Second / 2, true: 4 * time.Second} {
+	const takes = 3*time.Second + time.Second/2
+	for _, told := range []bool{false, true} {
 		deployed(t, 4, func(t *testing.T, d *testcluster.Deployment) {
 			closing, hangs := nonMember(d), make(chan struct{})
 			ctx, stop := context.WithCancel(t.Context())

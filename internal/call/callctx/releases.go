@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/call/shutdown"
 )
 
 const (
-	// ReleaseWait is how long a member or a client that closes waits for the releases that are to come.
+	// ReleaseWait is how long the phase shutdown.Releasing lasts at most.
 	ReleaseWait = 3 * time.Second
 	releasePoll = 2 * time.Millisecond
 
@@ -20,20 +21,17 @@ const (
 	maxEarly = 16
 )
 
-// Releases knows the work under a client's locks, and its calls of Release. So a member or
-// a client that closes can let those finish that are about to free a lock. The zero value is ready, and its
-// methods may be called concurrently.
+// Releases knows the work under a client's locks, and its calls of Release. So a member or a client that
+// closes can let those finish. The zero value is ready, and its methods may be called concurrently.
 type Releases struct {
-	mu      sync.Mutex
-	open    map[any]Work  // nil for a call of Release
-	early   atomic.Int32  // how many of them are an earlyRelease; it changes only under mu
-	drained atomic.Bool   // Await has no run left to wait for
-	closing chan struct{} // nil until it is needed
-	awaited chan struct{} // closed when the first Await returns; nil until that begins
-}
+	shutdown.State // of the client
 
-// Work is what runs under a lock, such as its context. The release is due once Err is not nil.
-type Work interface{ Err() error }
+	mu    sync.Mutex
+	open  map[any]context.Context // nil, or the context of lasting work, whose release is due only when that has ended
+	early map[any]bool            // the keys of those that may outlast their callers
+	// earlyCount is the length of early, for readers without the mutex.
+	earlyCount atomic.Int32
+}
 
 // ReleasesKey is the key under which the context of a hold has the Releases of its client.
 type ReleasesKey struct{}
@@ -44,21 +42,12 @@ func ReleasesOf(hold context.Context) *Releases {
 	return r
 }
 
-// Closing is closed when Await begins, so that idle locks can be released. It is nil on nil.
-func (r *Releases) Closing() <-chan struct{} {
+// Draining is closed when the client reaches that phase. It is nil on nil.
+func (r *Releases) Draining() <-chan struct{} {
 	if r == nil {
 		return nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.closingLocked()
-}
-
-func (r *Releases) closingLocked() chan struct{} {
-	if r.closing == nil {
-		r.closing = make(chan struct{})
-	}
-	return r.closing
+	return r.Until(shutdown.Draining).Done()
 }
 
 // Releaser is a client that has Releases.
@@ -70,42 +59,50 @@ func IsDirect(client any) bool {
 	return direct
 }
 
-// Expect notes a release, until Done is called with the same pointer. It comes after the end of
-// work, or now if work is nil. Both do nothing on nil.
-func (r *Releases) Expect(key any, work Work) {
+// Expect notes a release, or work that ends with one, until Done is called with the same pointer. Both do nothing on nil.
+func (r *Releases) Expect(key any) {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.expectLocked(key, work)
+	r.expectLocked(key)
 }
 
-func (r *Releases) expectLocked(key any, work Work) {
+func (r *Releases) expectLocked(key any) {
 	if r.open == nil {
-		r.open = map[any]Work{}
+		r.open, r.early = map[any]context.Context{}, map[any]bool{}
 	}
-	r.open[key] = work
+	r.open[key] = nil
 }
 
-// earlyRelease is the Work of a release that may outlast its caller. It is due from its start.
-type earlyRelease struct{}
-
-func (earlyRelease) Err() error { return context.Canceled }
+// markLasting is for work that runs until it is told to stop. A Close waits for it only after that.
+// The work's context is the key under which it was expected.
+func (r *Releases) markLasting(work context.Context) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, isExpected := r.open[work]; isExpected {
+		r.open[work] = work
+	}
+}
 
 // HasRoomForEarly reports whether BeginEarly is worth a try. It is cheap, and true on nil.
-func (r *Releases) HasRoomForEarly() bool { return r == nil || r.early.Load() < maxEarly }
+func (r *Releases) HasRoomForEarly() bool { return r == nil || r.earlyCount.Load() < maxEarly }
 
 // BeginEarly is Expect for a release that may outlast its caller. It reports false, and notes nothing,
-// if too many do so, or if Await has begun.
+// if too many do so, or if the client is closing.
 func (r *Releases) BeginEarly(key any) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.HasRoomForEarly() || r.awaited != nil {
+	if !r.HasRoomForEarly() || r.HasReached(shutdown.Draining) {
 		return false
 	}
-	r.early.Add(1)
-	r.expectLocked(key, earlyRelease{})
+	r.expectLocked(key)
+	r.early[key] = true
+	r.earlyCount.Add(1)
 	return true
 }
 
@@ -116,102 +113,89 @@ func (r *Releases) Done(key any) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, isEarly := r.open[key].(earlyRelease); isEarly {
-		r.early.Add(-1)
+	if r.early[key] {
+		delete(r.early, key)
+		r.earlyCount.Add(-1)
 	}
 	delete(r.open, key)
 }
 
-// Await lets each [Run] drain. It then returns when no release is under way or due, after ReleaseWait,
-// or when ended is closed. Other work that goes on is not waited for. Nor is work that begins later,
-// so a steady load delays nothing. A further call only waits for the first.
-func (r *Releases) Await(ended <-chan struct{}) { r.AwaitAndTell(ended, func() {}) }
-
-// AwaitAndTell is Await. If it is the first, it calls drained when no run is left to wait for.
-func (r *Releases) AwaitAndTell(ended <-chan struct{}, drained func()) {
-	awaited, isFirst := r.beginAwait()
-	if !isFirst {
-		select {
-		case <-awaited:
-		case <-ended:
-		}
+// Await takes the client through Draining, which ends with the last [Run], and Releasing. It returns early
+// when ended is closed. A further call only waits for the first.
+func (r *Releases) Await(ended <-chan struct{}) {
+	if !r.Enter(shutdown.Draining) {
+		awaitEither(r.Until(shutdown.Released).Done(), ended)
 		return
 	}
-	defer close(awaited)
-	r.mu.Lock()
-	close(r.closingLocked())
-	r.mu.Unlock()
-	open := r.snapshot()
-	for _, work := range open {
-		if run, ok := work.(*Run); ok {
-			select {
-			case <-run.Done():
-			case <-ended:
-			}
+	for key := range r.snapshot() {
+		if run, ok := key.(*Run); ok {
+			awaitEither(run.Done(), ended)
 		}
 	}
-	r.drained.Store(true)
-	drained()
-	if len(open) == 0 {
-		return
-	}
-	limit := time.Now().Add(ReleaseWait)
-	time.Sleep(releasePoll) // a cancellation closes a context before its children
-	r.awaitDue(r.snapshot(), limit, ended)
+	r.AwaitWork(ended)
 }
 
-// HasDrained reports whether Await has begun, and waits for no [Run] any more. It is false on nil.
-func (r *Releases) HasDrained() bool { return r != nil && r.drained.Load() }
-
-func (r *Releases) beginAwait() (awaited chan struct{}, isFirst bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if isFirst = r.awaited == nil; isFirst {
-		r.awaited = make(chan struct{})
+// AwaitWork is Await without the time to drain. It returns when the work that has a lock now has released it,
+// and after ReleaseWait at the latest. Calls that begin later are not waited for, so a steady load delays nothing.
+func (r *Releases) AwaitWork(ended <-chan struct{}) {
+	if !r.Enter(shutdown.Releasing) {
+		awaitEither(r.Until(shutdown.Released).Done(), ended)
+		return
 	}
-	return r.awaited, isFirst
+	defer r.Enter(shutdown.Released)
+	open, limit := r.snapshot(), time.Now().Add(ReleaseWait)
+	if len(open) > 0 {
+		time.Sleep(releasePoll) // a cancellation closes a context before its children
+		r.awaitDue(r.snapshot(), limit, ended)
+	}
+}
+
+func awaitEither(a, b <-chan struct{}) {
+	select {
+	case <-a:
+	case <-b:
+	}
 }
 
 // AwaitEarly waits for the releases that have outlasted their callers, for ReleaseWait at most, or until ended
-// is closed. It is for a Close that waits for nothing else, and returns at once if Await has had that task.
+// is closed. It is for one of several clients that share these releases, and returns at once if Await has had that task.
 func (r *Releases) AwaitEarly(ended <-chan struct{}) {
-	if chans.IsClosed(r.Closing()) {
+	if r.HasReached(shutdown.Draining) {
 		return
 	}
-	known := r.snapshot()
-	maps.DeleteFunc(known, func(_ any, work Work) bool {
-		_, isEarly := work.(earlyRelease)
-		return !isEarly
-	})
-	r.awaitDue(known, time.Now().Add(ReleaseWait), ended)
+	early := map[any]context.Context{}
+	r.mu.Lock()
+	for key := range r.early {
+		early[key] = nil
+	}
+	r.mu.Unlock()
+	r.awaitDue(early, time.Now().Add(ReleaseWait), ended)
 }
 
-func (r *Releases) awaitDue(known map[any]Work, limit time.Time, ended <-chan struct{}) {
+func (r *Releases) awaitDue(known map[any]context.Context, limit time.Time, ended <-chan struct{}) {
 	for r.anyDue(known) && time.Now().Before(limit) && !chans.IsClosed(ended) {
 		time.Sleep(releasePoll)
 	}
 }
 
-func (r *Releases) snapshot() map[any]Work {
+func (r *Releases) snapshot() map[any]context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.open)
 }
 
-func (r *Releases) anyDue(known map[any]Work) bool {
-	for key, work := range known {
-		if (work == nil || work.Err() != nil) && r.has(key) {
+func (r *Releases) anyDue(known map[any]context.Context) bool {
+	for key := range known {
+		r.mu.Lock()
+		lasting, isOpen := r.open[key]
+		r.mu.Unlock()
+		if !isOpen {
+			delete(known, key)
+		} else if lasting == nil || lasting.Err() != nil {
 			return true
 		}
 	}
 	return false
-}
-
-func (r *Releases) has(key any) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	_, open := r.open[key]
-	return open
 }
 
 // AwaitReleases is Releases.Await for the client of a member.
@@ -224,8 +208,6 @@ func AwaitReleases(client any, ended <-chan struct{}) {
 // SkipReleases is for the client of a member that ends at once. Its Close then waits for no release.
 func SkipReleases(client any) {
 	if c, ok := client.(Releaser); ok {
-		if awaited, isFirst := c.Releases().beginAwait(); isFirst {
-			close(awaited)
-		}
+		c.Releases().Enter(shutdown.Released)
 	}
 }

@@ -67,8 +67,8 @@ func NewRun(caller context.Context, c clock.Clock, drain time.Duration) *Run {
 // Begin reports whether the work may start under the hold. It may not after a shutdown.
 func (r *Run) Begin(hold context.Context) bool {
 	r.releases = ReleasesOf(hold)
-	r.releases.Expect(r, r) // first, so that a Close either sees the run or is seen by it
-	closing := r.releases.Closing()
+	r.releases.Expect(r) // first, so that a Close either sees the run or is seen by it
+	closing := r.releases.Draining()
 	if isPartOfARun := r.caller.Value(runKey{}) != nil && r.caller.Done() != nil; isPartOfARun {
 		closing = nil // it shares that one's time to drain
 	}
@@ -81,12 +81,17 @@ func (r *Run) Begin(hold context.Context) bool {
 		case <-closing:
 		case <-r.Done():
 		}
-		if !errors.Is(context.Cause(r.caller), ErrKilled) {
-			r.clock.Sleep(r, r.drain)
-		}
+		defer context.AfterFunc(r.caller, r.endIfKilled)()
+		r.clock.Sleep(r, r.drain)
 		r.cancel(context.Cause(r.caller))
 	}()
 	return true
+}
+
+func (r *Run) endIfKilled() {
+	if cause := context.Cause(r.caller); errors.Is(cause, ErrKilled) {
+		r.cancel(cause)
+	}
 }
 
 // End ends the context, and the wait of a Close.

@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
+	"github.com/raftlock/raftlock/internal/call/shutdown"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -62,12 +63,12 @@ func (c *Client) withdraw(caller context.Context, key withdrawal.Key, asker uint
 	var crowded atomic.Bool // at the latest call
 	crowded.Store(c.Withdrawals.Withdrawals() > urgentWithdrawals)
 	copied := make(chan struct{})
-	spare := context.AfterFunc(c.halfway, func() {
+	spare := context.AfterFunc(c.releases.Until(shutdown.Abandoning), func() {
 		defer close(copied)
 		defer cancel()
 		rest, stop := c.clock.WithTimeout(ctx, closeGrace/2) // a silent member gets only its share of that
 		defer stop()
-		defer context.AfterFunc(c.cleanup, stop)()
+		defer context.AfterFunc(c.releases.Until(shutdown.Closed), stop)()
 		if send(rest, withdrawalLane(!crowded.Load()), c.copying) != nil {
 			<-rest.Done() // the first may still get through
 		}
@@ -107,7 +108,7 @@ func withdrawalLane(crowded bool) lane {
 // cancelWait makes one call of a withdrawal. It uses the default policy: the client's may
 // leave timeouts and repeats to a caller, and here is none.
 func (c *Client) cancelWait(ctx context.Context, l lane, places chan struct{}, request callstream.Request) *failure.Failure {
-	x := exchange{Options: Options{Quiet: true}, client: c, lock: LockRequest{Request: request}, life: c.cleanup}
+	x := exchange{Options: Options{Quiet: true}, client: c, lock: LockRequest{Request: request}, life: c.releases.Until(shutdown.Closed)}
 	x.prepare(new(retry.DefaultPolicy()))
 	x.lane, x.places = l, places
 	return x.run(c.outgoing(ctx))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/shutdown"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/contacts"
 )
@@ -15,15 +16,19 @@ import (
 type drain struct {
 	// until bounds it after Leave alone. That may only mean that the instance wants no vote, and runs for long.
 	until time.Time
-	// hasBegun: Drain has said that the host is shutting down. hasEnded: AwaitDrains was called.
-	hasBegun, hasEnded bool
+	// hasBegun: Drain has said that the host is shutting down.
+	hasBegun bool
 	// staysAsLastVoter: Leave has returned without a successor. One may still come while any host drains.
 	staysAsLastVoter bool
 	// closesAlone: the last voter is about to end, so it must add no member.
 	closesAlone bool
 }
 
-func (d drain) goesOn() bool { return !d.hasEnded && (d.hasBegun || time.Now().Before(d.until)) }
+// drains reports whether the host is closing, and may still need locks.
+func (in *Instance) drains(k *knowledge) bool {
+	isAnnounced := k.drain.hasBegun || time.Now().Before(k.drain.until)
+	return isAnnounced && !in.routing.holds.Releases().HasReached(shutdown.Released)
+}
 
 // Drain is Leave for a host that is shutting down. The last voter then waits for it, also beyond LeaveTimeout.
 func (in *Instance) Drain() {
@@ -31,10 +36,11 @@ func (in *Instance) Drain() {
 	in.Leave()
 }
 
-// AwaitDrains says that the host needs no more locks. If this is the last voter, it then serves until the
-// drains of the other instances have ended, too, and completes a handover that has begun since Leave. Call Leave first.
+// AwaitDrains takes the host's client to the phase shutdown.Released. If this is the last voter, it then serves until
+// the drains of the other instances have ended, too, and completes a handover that has begun since Leave.
+// Call Leave first.
 func (in *Instance) AwaitDrains() {
-	in.update(func(k *knowledge) { k.drain.hasEnded = true })
+	in.routing.holds.Releases().Await(in.done)
 	k := in.currentState()
 	if in.hasLeader(&k) && k.view.LeaderName != k.Name && k.view.LeaderCloses {
 		ctx, cancel := context.WithTimeout(in.life.Ctx, in.stretch(in.interval))

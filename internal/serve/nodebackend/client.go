@@ -36,7 +36,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 }
 
 func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	c.Releases().Expect(req, nil)
+	c.Releases().Expect(req)
 	defer c.Releases().Done(req)
 	if req != nil {
 		req = new(*req)

@@ -23,7 +23,7 @@ func (m *Member) countSuspends(rep *replica.Reply, from time.Time, before time.D
 // runningOn is the client for a further step of a call that is under way. Close does not
 // end such a call.
 func (c *Backend) runningOn() *Backend {
-	open := &Backend{member: c.member, open: context.Background(), retries: c.retries}
+	open := &Backend{member: c.member, retries: c.retries}
 	open.policy.Store(c.policy.Load())
 	return open
 }

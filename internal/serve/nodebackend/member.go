@@ -132,8 +132,8 @@ func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 	}
 }
 
-// AwaitEarlyReleases waits for the releases that have returned before their commit.
-func (m *Member) AwaitEarlyReleases() { m.releases.AwaitEarly(m.life.Ctx.Done()) }
+// AwaitReleases takes the member's clients through the phase shutdown.Releasing, unless their owner has done that.
+func (m *Member) AwaitReleases() { m.releases.AwaitWork(m.life.Ctx.Done()) }
 
 // AwaitWithdrawals waits up to limit for the withdrawals that are under way: the member's end
 // would leave their grants held. It also waits without a leader: the next one may be near.

@@ -28,7 +28,7 @@ type reading struct {
 // read makes a linearizable read, which may be repeated until the request timeout ends. After a
 // suspend it begins anew, but only once: many suspends must not starve it.
 func (c *Backend) read(ctx context.Context, op string, q query) (rep reading, _ error) {
-	if c.open.Err() != nil {
+	if c.isClosed() {
 		return rep, ErrorOf(op, failure.ClientClosed, nil)
 	}
 	m := c.member

@@ -53,7 +53,7 @@ func (c *Backend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
-	if why := c.member.loop.WhyNotRunning(); why != "" && c.open.Err() == nil {
+	if why := c.member.loop.WhyNotRunning(); why != "" && !c.isClosed() {
 		return &client.ClusterStatus{
 			RaftStatus: &client.RaftStatus{NodeID: c.member.cfg.Name}, LockStats: &client.LockManagerStats{}, Health: c.member.notStarted(why),
 		}, nil
@@ -89,7 +89,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
 	var health *client.HealthStatus
-	if why := c.member.loop.WhyNotRunning(); why != "" && c.open.Err() == nil {
+	if why := c.member.loop.WhyNotRunning(); why != "" && !c.isClosed() {
 		health = c.member.notStarted(why)
 	} else if seen, err := c.lookFor(ctx, op, c.member.health); err == nil {
 		health = seen
@@ -107,7 +107,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 // must not read the caller's request.
 func (c *Backend) lookFor[T any](ctx context.Context, op string, see func(*replica.Replica) T) (T, error) {
 	var none T
-	if c.open.Err() != nil {
+	if c.isClosed() {
 		return none, ErrorOf(op, failure.ClientClosed, nil)
 	}
 	if f, err := c.member.loop.AwaitRunning(ctx); f != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/poll"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // trio is the demo's cluster: three members with everything that a member has,
@@ -79,7 +80,7 @@ func (t *trio) kill(name string) {
 	delete(t.clients, name)
 	t.links.cut(name)
 	t.dying.Go(func() {
-		// The node ends first. Otherwise Close would wait for releases that can reach nobody.
+		callctx.SkipReleases(m.Client()) // they can reach nobody
 		if err := errors.Join(m.Node().Close(), m.Close()); err != nil {
 			t.deathErr = fmt.Errorf("close member %s: %w", name, err)
 		}

@@ -83,7 +83,7 @@ func (a *API[E, V]) reason(f *Failure) error {
 		return fmt.Errorf("%w: %w", err, a.Overloaded)
 	}
 	reason := f.Reason
-	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Code == pb.ErrorCode_WAIT_QUEUE_FULL || f.Details[DetailRecovery]+f.Details[DetailRecordedTTL] != "" {
+	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Code == pb.ErrorCode_WAIT_QUEUE_FULL || f.Details[DetailRecovery]+f.Details[DetailRecordedTTL]+f.Details[detailPublicArbiter] != "" {
 		reason = a.ReasonOf(f) // these may come from the leader, and a Reason does not travel
 	}
 	if field := f.Details["field"]; field != "" {

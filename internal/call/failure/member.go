@@ -69,9 +69,15 @@ func NoRoomForWork(limit int) *Failure {
 		"its limit is %d KiB, compressed; use shorter periods, fewer jobs, or a SQL arbiter, which has no such limit", limit>>10)
 }
 
+// detailPublicArbiter marks PublicArbiter, so that its cure reaches callers at other instances.
+const detailPublicArbiter = "public_arbiter"
+
 // PublicArbiter refuses Once, whose name would stand in a record that anybody may read.
-var PublicArbiter = Explained(pb.ErrorCode_PERMISSION_DENIED, OutcomeRefused, "anybody may read the arbiter's record, which would show the names of Once: "+
-	"deny anonymous reads of the arbiter's key in the bucket's policy, and then restart the instances")
+var PublicArbiter = &Failure{
+	Code: pb.ErrorCode_PERMISSION_DENIED, Outcome: OutcomeRefused, Details: map[string]string{detailPublicArbiter: "true"},
+	Message: "anybody may read the arbiter's record, which would show the names of Once: " +
+		"deny anonymous reads of the arbiter's key in the bucket's policy, and then restart the instances",
+}
 
 // Why a membership request is refused. It stands in the details, under DetailChange.
 const (

@@ -13,6 +13,7 @@ import (
 	"github.com/tus/tusd/v2/pkg/handler"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 const (
@@ -45,17 +46,18 @@ func New(locks client.RaftLockClient, prefix string, opts ...client.HoldOption) 
 
 // NewLock implements [handler.Locker]. It does not contact the cluster.
 func (l *Locker) NewLock(id string) (handler.Lock, error) {
+	name := id
 	if len(id) > longestID || strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
-		id = fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(id)))
+		name = fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(id)))
 	}
-	return &lock{locker: l, name: l.prefix + strings.Clone(id)}, nil
+	return &lock{locker: l, id: id, name: l.prefix + strings.Clone(name)}, nil
 }
 
 // lock is a hold, and no mutex.Set: its holder must also hear of waiters in its own process.
 type lock struct {
-	locker *Locker
-	name   string
-	held   atomic.Pointer[client.Held]
+	locker   *Locker
+	id, name string
+	held     atomic.Pointer[client.Held]
 }
 
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
@@ -66,10 +68,18 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	case err != nil:
 		return err
 	}
+	if canNameRecord(l.id, grantinfo.Of(held.Context(), held.Token()).Service) { // only a grant tells the key through any wrapper
+		_ = held.Release(held.Context()) // otherwise it expires
+		return handler.ErrNotFound
+	}
 	l.held.Store(held)
+	interrupt, isResumable := ctx.Value(interruptKey{}).(func())
 	go func() {
-		awaitStop(held)
-		if l.held.Load() == held { // it is not unlocked
+		switch isWanted := awaitStop(held); {
+		case l.held.Load() != held: // it is unlocked
+		case isResumable && !isWanted:
+			interrupt()
+		default:
 			requestUnlock()
 		}
 	}()
@@ -78,18 +88,18 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 
 // awaitStop returns when the lock is wanted, has ended, or is about to expire. tusd answers
 // requestUnlock by saving its buffer, and that write must not land behind one of the next holder.
-func awaitStop(held *client.Held) {
+func awaitStop(held *client.Held) (isWanted bool) {
 	timeToSave := min(held.TTL()/3, longestSave)
 	for {
 		spare := time.Until(held.Lock().ExpiresAt) - timeToSave
 		if spare <= 0 {
-			return
+			return false
 		}
 		select {
 		case <-held.Wanted():
-			return
+			return true
 		case <-held.Done():
-			return
+			return false
 		case <-time.After(spare):
 		}
 	}

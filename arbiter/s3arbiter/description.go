@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -21,9 +22,15 @@ import (
 // maxKeyBytes is the limit of an arbiter's name in SQL. The key is the service's name in the tables of package fence.
 const maxKeyBytes = 256
 
+// quote finds the quotes around a key or a part of it, but no apostrophe inside a word.
+var quote = regexp.MustCompile(`"|(^|\PL)'|'($|\PL)`)
+
 func (s *store) describe() arbiter.Description {
 	d := arbiter.Description{Name: s.key, KeepsSecrets: true}
 	address, err := s.resolve()
+	if err == nil && strings.HasSuffix(strings.ToLower(address.Hostname()), ".googleapis.com") {
+		err = errors.New(googleHasNoConditions)
+	}
 	if err != nil {
 		d.Invalid = fmt.Errorf("s3arbiter: %w", err)
 		return d
@@ -65,6 +72,8 @@ func (s *store) validate() error {
 	case len(s.key) > maxKeyBytes || !isPrintable(s.key) || path.Clean("/"+s.key) != "/"+s.key || s.key != strings.TrimSpace(s.key):
 		// Some servers and proxies clean a path, and others do not.
 		return fmt.Errorf("invalid key %.100q: want up to %d printable bytes, such as raftlock/billing, with no slash or space at either end, and no //, . or .. in between", s.key, maxKeyBytes)
+	case quote.MatchString(s.key):
+		return fmt.Errorf("invalid key %.100q: remove the quotes, which Docker's --env-file keeps; an instance with them and one without would be two clusters", s.key)
 	}
 	return nil
 }

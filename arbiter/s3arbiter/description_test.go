@@ -42,13 +42,14 @@ func TestInvalidArguments(t *testing.T) {
 	wantInvalid(s3arbiter.New(offlineClient(t, func(o *s3.Options) { o.Region = "" }), "uploads", key), "AWS_REGION")
 	wantInvalid(s3arbiter.New(offlineClient(t, func(o *s3.Options) { o.BaseEndpoint = new("localhost:9000") }), "uploads", key), "https://HOST:PORT")
 	wantInvalid(s3arbiter.New(client, "arn:aws:s3::123456789012:accesspoint/abcdef.mrap", key), "a holder in each region")
+	wantInvalid(s3arbiter.New(offlineClient(t, func(o *s3.Options) { o.BaseEndpoint = new("https://storage.googleapis.com") }), "uploads", key), "Google Cloud Storage")
 	for _, bucket := range []string{"", "s3://uploads", "uploads/locks", "uploads\r", `"uploads"`, " uploads"} {
 		wantInvalid(s3arbiter.New(client, bucket, key), "invalid bucket")
 	}
-	for _, key := range []string{"", "/a", "a/", "a//b", "../a", "a/./b", ".", "a\n", "a ", "\xff", strings.Repeat("k", 257)} {
+	for _, key := range []string{"", "/a", "a/", "a//b", "../a", "a/./b", ".", "a\n", "a ", "\xff", strings.Repeat("k", 257), `"a/b"`, `'a/b'`, `a/"b"`, `'a'/b`, `a-'b'-c`} {
 		wantInvalid(s3arbiter.New(client, "uploads", key), "invalid key")
 	}
-	for _, key := range []string{"a", ".locks/a.json", "my service/é+1?#%", strings.Repeat("k", 256)} {
+	for _, key := range []string{"a", ".locks/a.json", "my service/é+1?#%", "bob's/locks", strings.Repeat("k", 256)} {
 		must(t, arbiter.Describe(s3arbiter.New(client, "uploads", key)).Invalid)
 	}
 }

@@ -7,10 +7,11 @@
 // can write it can join the cluster. Keep it outside the prefix of objects that your users can name.
 //
 // The client needs s3:GetObject and s3:PutObject for the key and for the key with ".check" appended,
-// and s3:ListBucket for the bucket. The server must have conditional writes, and read what was last written.
+// and s3:ListBucket for the bucket. With versioning, it also needs s3:DeleteObjectVersion for both keys.
+// The server must have conditional writes, and read what was last written.
 //
-// The [guide] has a complete program, the costs, and the bucket's settings. We test with MinIO and
-// SeaweedFS. We have not run Amazon's own S3.
+// The [guide] has a complete program, the providers, the costs, and the bucket's settings. We test with MinIO,
+// SeaweedFS and Ceph. We have not run Amazon's own S3.
 //
 // [guide]: https://github.com/raftlock/raftlock/blob/main/docs/guides/without-sql.md
 package s3arbiter

@@ -2,10 +2,10 @@ package s3arbiter
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -15,25 +15,27 @@ import (
 	"github.com/raftlock/raftlock/arbiter"
 )
 
-const (
-	// maxWrites is how often one Swap sends its write.
-	maxWrites = 4
-	// retryPause is short, because a member gives each call only an eighth of its grace period.
-	retryPause = 100 * time.Millisecond
-)
-
 // New returns a store that keeps the record in the object with the given key. All instances of a cluster
 // must use the same object, and no other cluster may use it. The bucket must exist.
 //
 // New does not contact the server. If an argument is invalid, embed.Open and each method return an error
-// that says so. The store uses the client's endpoint, credentials and connections, but not its retry policy.
+// that says so. The store uses the client's endpoint, credentials and middleware, but not its retry policy.
+// It closes a connection on which a request has timed out. That connection is the store's own, unless you
+// have given the client an HTTPClient that is not the SDK's.
 //
 // The store checks that the server refuses a write whose If-Match or If-None-Match does not hold, at its
 // first use and then every ten minutes. For that it writes a second object, whose key ends in ".check". While the
 // check fails, so does each method, and no lock is granted on the strength of that server.
+//
+// At each start of a member, the store also sends up to three requests without credentials. If anybody may write
+// the bucket, each method fails, unless the server also takes a made-up key, as development servers do.
+// If anybody may read the record, its versions have [arbiter.PublicPrefix].
 func New(client *s3.Client, bucket, key string) arbiter.Store {
-	s := &store{client: client, bucket: strings.Clone(bucket), key: strings.Clone(key)}
-	s.description = s.describe()
+	s := &store{bucket: strings.Clone(bucket), key: strings.Clone(key), checking: make(chan struct{}, 1)}
+	if client != nil {
+		s.client = ownClient(client)
+	}
+	s.description, s.versions.store = s.describe(), s
 	return s
 }
 
@@ -41,16 +43,35 @@ type store struct {
 	client      *s3.Client
 	bucket, key string
 	description arbiter.Description
-	checkedAt   atomic.Pointer[time.Time] // nil until the server has passed the check
+	versions    versionCleaner
+
+	checking chan struct{}               // is full while a call checks the server
+	progress checkProgress               // belongs to that call
+	checked  atomic.Pointer[passedCheck] // nil until the server has passed
+	exposure atomic.Int32
 }
 
 func (s *store) String() string { return "s3://" + s.bucket + "/" + s.key }
 
-func (s *store) Describe() arbiter.Description { return s.description }
+func (s *store) Describe() arbiter.Description {
+	d := s.description
+	d.Warnings = s.versions.warned()
+	return d
+}
+
+// Close ends the deletions. A member that starts with this store later probes the bucket's policy again.
+func (s *store) Close() error {
+	s.versions.drain()
+	s.exposure.Store(int32(unprobed))
+	return nil
+}
 
 func (s *store) Load(ctx context.Context) ([]byte, string, error) {
-	current, err := s.load(ctx)
-	return current.record, current.version, err
+	current, isPublic, err := s.load(ctx)
+	if isPublic && current.etag != "" {
+		return current.content, arbiter.PublicPrefix + current.etag, nil
+	}
+	return current.content, current.etag, err
 }
 
 // LoadFromPrimary takes the object for the primary. A bucket loses no write that it has acknowledged,
@@ -61,18 +82,27 @@ func (s *store) LoadFromPrimary(ctx context.Context) ([]byte, string, arbiter.Pr
 }
 
 // load reads before it checks the server, because some servers create a missing bucket for a write.
-func (s *store) load(ctx context.Context) (object, error) {
+func (s *store) load(ctx context.Context) (_ object, isPublic bool, _ error) {
 	if err := s.description.Invalid; err != nil {
-		return object{}, err
+		return object{}, false, err
 	}
-	current, err := s.get(ctx)
+	current, err := s.get(ctx, s.key)
 	if err != nil {
-		return object{}, fmt.Errorf("read %v: %w", s, err)
+		return object{}, false, fmt.Errorf("read %v: %w", s, err)
+	}
+	select {
+	case s.checking <- struct{}{}:
+		defer func() { <-s.checking }()
+	case <-ctx.Done():
+		return object{}, false, fmt.Errorf("check the server of %v: %w", s, ctx.Err())
 	}
 	if err := s.checkServer(ctx); err != nil {
-		return object{}, fmt.Errorf("write %v%s: %w", s, checkSuffix, err)
+		return object{}, false, fmt.Errorf("write %v%s: %w", s, checkSuffix, err)
 	}
-	return current, nil
+	if isPublic, err = s.checkStrangers(ctx, current.etag != ""); err != nil {
+		return object{}, false, fmt.Errorf("%v: %w", s, err)
+	}
+	return current, isPublic, nil
 }
 
 // Swap lets the object tell the outcome of a failed write, because a status code cannot. A write may
@@ -80,36 +110,63 @@ func (s *store) load(ctx context.Context) (object, error) {
 //
 // It also reads before the first write, because some servers accept If-Match for a missing object.
 func (s *store) Swap(ctx context.Context, version string, record []byte) error {
-	var failed, uncertain error // uncertain is of a write that may have taken effect
-	for writes := 0; ; writes++ {
-		current, err := s.load(ctx)
+	w := write{etag: strings.TrimPrefix(version, arbiter.PublicPrefix), patience: newPatience(ctx)}
+	for {
+		current, _, err := s.load(ctx)
 		switch {
 		case err != nil:
 			return err
-		case writes > 0 && bytes.Equal(current.record, record):
+		case w.failed != nil && bytes.Equal(current.content, record):
+			s.versions.discard(s.key, w.replaces)
 			return nil
-		case current.version == version && writes < maxWrites:
-		case current.version == version:
-			return fmt.Errorf("write %v: %w", s, explain(failed))
-		case uncertain == nil, current.succeeds(version):
-			return fmt.Errorf("write %v: %w", s, arbiter.ErrConflict)
-		default:
-			return fmt.Errorf("write %v: the outcome is unknown, because the record has changed since: %w", s, uncertain)
+		case current.etag != w.etag:
+			return fmt.Errorf("write %v: %w", s, w.overtakenBy(current))
+		case w.failures == maxAttempts:
+			return fmt.Errorf("write %v: %w", s, explainWrite(w.failed))
+		case statusOf(w.failed) == http.StatusPreconditionFailed && w.failures == 1: // the server may have been replaced
+			s.doubtSpelling()
 		}
 
-		failed = s.replace(ctx, version, record)
-		switch {
-		case failed == nil:
+		w.replaces = current.versionID
+		if w.failed = s.replace(ctx, w.etag, record); w.failed == nil {
+			s.versions.discard(s.key, w.replaces)
 			return nil
-		case isTransient(failed):
-			uncertain = failed
-		case !isRefusal(failed):
-			return fmt.Errorf("write %v: %w", s, explain(failed))
 		}
-		select {
-		case <-time.After(time.Duration(writes) * retryPause):
-		case <-ctx.Done():
-			return fmt.Errorf("write %v: %w", s, errors.Join(ctx.Err(), cmp.Or(uncertain, failed)))
+		if !w.mayRepeat(ctx) {
+			return fmt.Errorf("write %v: %w", s, errors.Join(explainWrite(w.failed), ctx.Err()))
 		}
 	}
+}
+
+// write is the progress of one Swap.
+type write struct {
+	etag, replaces string // of the expected object: its ETag, and its version's ID
+	patience       patience
+	failed         error // of the last attempt
+	uncertain      error // of an attempt that may have taken effect
+	failures       int   // without those from throttling
+}
+
+// mayRepeat notes a failed attempt, and pauses before the next.
+func (w *write) mayRepeat(ctx context.Context) bool {
+	switch {
+	case isRefusal(w.failed):
+	case isTransient(w.failed):
+		w.uncertain = w.failed
+	default:
+		return false
+	}
+	if isThrottled(w.failed) {
+		return w.patience.afterThrottling(ctx)
+	}
+	w.failures++
+	return sleep(ctx, time.Duration(w.failures-1)*retryPause)
+}
+
+// overtakenBy is the outcome if the object has neither the expected content nor the new one.
+func (w *write) overtakenBy(current object) error {
+	if w.uncertain == nil || current.succeeds(w.etag) {
+		return arbiter.ErrConflict
+	}
+	return fmt.Errorf("the outcome is unknown, because the record has changed since: %w", w.uncertain)
 }

@@ -2,6 +2,7 @@ package s3arbiter_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"net/http"
@@ -18,6 +19,7 @@ import (
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/s3arbiter"
 	"github.com/raftlock/raftlock/internal/testutil/s3test"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 const key, fakeURL = "raftlock/tusd", "http://127.0.0.1:9"
@@ -48,11 +50,17 @@ type site struct {
 }
 
 func inSite(t *testing.T, name string, test func(*testing.T, *site)) {
+	inSiteWith(t, name, s3test.Habits{}, test)
+}
+
+func inSiteWith(t *testing.T, name string, habits s3test.Habits, test func(*testing.T, *site)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			s := &site{Fake: new(s3test.Fake), t: t}
+			s := &site{Fake: &s3test.Fake{Habits: habits}, t: t}
 			s.store = s.open()
+			defer s.store.(io.Closer).Close()
 			s.version = s.write("first")
+			synctest.Wait()
 			test(t, s)
 		})
 	})
@@ -112,7 +120,43 @@ func wantUnknown(t *testing.T, err error, text string) {
 	}
 }
 
-func TestConforms(t *testing.T) { conforms(t, newClient(fakeURL, new(s3test.Fake))) }
+// renew writes new records, each within the time that a member allows by default. It returns the last version.
+func renew(t *testing.T, store arbiter.Store, times int) (version string) {
+	t.Helper()
+	_, version, err := store.Load(t.Context())
+	must(t, err)
+	for range times {
+		ctx, cancel := context.WithTimeout(t.Context(), requestLimit)
+		defer cancel()
+		record := rand.Text()
+		must(t, store.Swap(ctx, version, []byte(record)))
+		var got []byte
+		if got, version, err = store.Load(ctx); string(got) != record {
+			t.Fatalf("the record is %q, want %q: %v", got, record, err)
+		}
+	}
+	return version
+}
+
+const requestLimit = 7500 * time.Millisecond
+
+func TestConforms(t *testing.T) {
+	for name, habits := range map[string]s3test.Habits{
+		"Amazon": {}, "Ceph": {UnquotedETags: true}, "versioning": {Versioning: true}, "false versions": {FalseVersions: true},
+		"encryption": {DemandsEncryption: true}, "public reads": {PublicReads: true}, "no login": {NoLogin: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			conforms(t, s3.New(newClient(fakeURL, &s3test.Fake{Habits: habits}).Options(), askForEncryption))
+		})
+	}
+}
+
+// The suite has subtests, so it cannot use virtual time.
+func TestLongConformsAtOneWriteASecond(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	conforms(t, newClient(fakeURL, &s3test.Fake{Habits: s3test.Habits{WriteGap: time.Second}}))
+}
 
 func TestSwapTellsWhatBecameOfAFailedWrite(t *testing.T) {
 	const success, conflict, unknown = "success", "conflict", "unknown"
@@ -264,6 +308,8 @@ func TestErrorsNameTheCure(t *testing.T) {
 		{"GET", 403, "RequestTimeTooSkewed", "clock"},
 		{"GET", 0, "", "no answer from the server"},
 		{"PUT", 403, "AccessDenied", "s3:PutObject"},
+		{"PUT", 403, "AccessDenied", "demands encryption"},
+		{"PUT", 429, "TooManyRequests", "slow down"},
 		{"PUT", 501, "NotImplemented", "use a server with conditional writes"},
 	} {
 		inSite(t, c.cure, func(t *testing.T, s *site) {

@@ -2,8 +2,10 @@ package stores_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,7 +16,11 @@ import (
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/s3arbiter"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/testutil/s3test"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/schedule"
 )
 
 func newS3Client(url string, transport s3.HTTPClient) *s3.Client {
@@ -86,4 +92,123 @@ func TestRequestsToTheBucket(t *testing.T) {
 			})
 		})
 	}
+}
+
+// readRecord returns the record with its finished work unpacked.
+func readRecord(t *testing.T, open func() arbiter.Store) string {
+	data, _, err := open().Load(t.Context())
+	must(t, err)
+	work, err := mandate.Peek(data).Work.Beyond(0, 0)
+	must(t, err)
+	return fmt.Sprint(string(data), work)
+}
+
+// opaque hides all that a wrapper can hide.
+type opaque struct{ arbiter.PrimaryStore }
+
+func (opaque) Describe() arbiter.Description { return arbiter.Description{KeepsSecrets: true} }
+
+func TestReadableBucketShowsNothingPrivate(t *testing.T) {
+	for _, instances := range []int{1, 4} {
+		synctest.Test(t, func(t *testing.T) {
+			open := recordIn(&s3test.Fake{Habits: s3test.Habits{PublicReads: true}})
+			o := newOutage(t, func() arbiter.Store { return opaque{open().(arbiter.PrimaryStore)} }, "")
+			o.start(instances)
+			for _, i := range o.Instances() { // the first call waits for the first leader
+				ran, err := client.Once(t.Context(), i.Client(), "private-name", time.Hour, func(context.Context, int64) error { return nil }, client.WithTTL(time.Hour))
+				if ran || !errors.Is(err, client.ErrPermissionDenied) {
+					t.Errorf("Once returns %v, %v", ran, err)
+				}
+				wantText(t, err, "deny anonymous reads")
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			runs := 0
+			_ = schedule.Run(ctx, o.Instances()[0].Client(), "report", "@every 5s", func(context.Context, time.Time, int64) error {
+				runs++
+				return errors.New("private-error")
+			}, schedule.WithMaxAttempts(1))
+			if runs < 3 || !o.grantsWithin(time.Second) {
+				t.Errorf("the job has run %d times, or no lock is granted", runs)
+			}
+			running := readRecord(t, open)
+			o.Stop(o.Instances()...)
+			for _, record := range []string{running, readRecord(t, open)} {
+				if strings.Contains(record, "private-") || !strings.Contains(record, "report:job") {
+					t.Errorf("the record is %s", record)
+				}
+			}
+		})
+	}
+}
+
+func TestWorkFromBeforeTheBucketWasReadableStaysFinished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := new(s3test.Fake)
+		o := newOutage(t, recordIn(bucket), "")
+		for start := range 3 {
+			bucket.PublicReads = start > 0
+			o.start(1)
+			if ran := o.sendInvoice(); ran != (start == 0) {
+				t.Errorf("at start %d, Once returns %v", start, ran)
+			}
+			o.Stop(o.Instances()...)
+		}
+	})
+}
+
+// The last write of a stop follows that of the finished work at once.
+func TestClusterOnEachKindOfBucket(t *testing.T) {
+	for name, habits := range map[string]s3test.Habits{"Ceph": {UnquotedETags: true}, "R2": {WriteGap: time.Second}, "versioning": {Versioning: true}} {
+		for _, instances := range []int{1, 3} {
+			t.Run(fmt.Sprint(name, "/", instances), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					bucket := &s3test.Fake{Habits: habits}
+					o := newOutage(t, recordIn(bucket), "")
+					o.start(instances)
+					o.Settle()
+					time.Sleep(testsize.Pick(30*time.Second, 10*time.Minute))
+					o.sendInvoice()
+					o.Stop(o.Instances()...)
+					o.start(instances)
+					if !o.grantsWithin(15*time.Second) || o.sendInvoice() {
+						t.Error("the successor waits as after a crash, or repeats the work")
+					}
+					if n := bucket.Versions(); n > 5 {
+						t.Errorf("the bucket has %d versions", n)
+					}
+				})
+			})
+		}
+	}
+}
+
+// TestRequestsOfAJob checks the guide's figure for a run.
+func TestRequestsOfAJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const runs, writesPerRun = 10, 5
+		bucket := new(s3test.Fake)
+		o := newOutage(t, recordIn(bucket), "")
+		o.start(3)
+		o.Settle()
+		var reads, writes atomic.Int64
+		bucket.Intercept(func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {
+			map[bool]*atomic.Int64{true: &writes, false: &reads}[r.Method == http.MethodPut].Add(1)
+			serve(w, r)
+			return nil
+		})
+		time.Sleep(runs * 20 * time.Second)
+		idleReads, idleWrites := reads.Swap(0), writes.Swap(0)
+		ctx, cancel := context.WithTimeout(t.Context(), runs*20*time.Second)
+		defer cancel()
+		_ = schedule.Run(ctx, o.Instances()[0].Client(), "report", "@every 20s", func(context.Context, time.Time, int64) error {
+			time.Sleep(4 * time.Second)
+			return nil
+		})
+		moreReads, moreWrites := reads.Load()-idleReads, writes.Load()-idleWrites
+		t.Logf("%d runs add %d reads and %d writes", runs, moreReads, moreWrites)
+		if moreWrites > 1.3*runs*writesPerRun || moreReads > 1.3*runs*2*writesPerRun {
+			t.Errorf("the guide says %d writes and twice as many reads for a run", writesPerRun)
+		}
+	})
 }

@@ -9,24 +9,31 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // Bucket is the only bucket of a [Fake].
 const Bucket = "uploads"
 
-// A Fake answers path-style reads and writes of objects as Amazon documents them. It checks no signature.
-// It opens no socket, so it works in virtual time. The zero value has no objects.
+// A Fake answers path-style reads and writes of objects as Amazon documents them, unless it has other habits. It
+// checks the access key, but no signature. It opens no socket, so it works in virtual time. The zero value has no objects.
 type Fake struct {
+	Habits // set them before the first request
+
 	mu      sync.Mutex
-	objects map[string]object
+	objects map[string][]object // the versions of each key, the current one last
+	writes  int
 	hook    Hook
 }
 
 type object struct {
-	body   []byte
-	header http.Header
+	body    []byte
+	header  http.Header // nil for a delete marker
+	id      string
+	written time.Time
 }
 
 // A Hook handles a request in place of the fake, which is serve. If it returns an error, the client gets no answer.
@@ -39,6 +46,16 @@ func (f *Fake) Intercept(hook Hook) {
 	f.hook = hook
 }
 
+// Versions counts the versions of all objects.
+func (f *Fake) Versions() (n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, versions := range f.objects {
+		n += len(versions)
+	}
+	return n
+}
+
 // Do makes the fake the HTTP client of the SDK.
 func (f *Fake) Do(r *http.Request) (*http.Response, error) {
 	if err := r.Context().Err(); err != nil {
@@ -49,8 +66,8 @@ func (f *Fake) Do(r *http.Request) (*http.Response, error) {
 	f.mu.Unlock()
 	w := httptest.NewRecorder()
 	if hook == nil {
-		f.serve(w, r)
-	} else if err := hook(w, r, f.serve); err != nil {
+		f.ServeHTTP(w, r)
+	} else if err := hook(w, r, f.ServeHTTP); err != nil {
 		return nil, err
 	}
 	response := w.Result()
@@ -58,46 +75,80 @@ func (f *Fake) Do(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-func (f *Fake) serve(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP answers without the hook.
+func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var body []byte
+	if r.Body != nil {
+		body, _ = io.ReadAll(r.Body) // a test notices a short one
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key, inBucket := strings.CutPrefix(r.URL.Path, "/"+Bucket+"/")
-	stored, exists := f.objects[key]
-	ifMatch := r.Header.Get("If-Match")
+	current := f.current(key)
+	if status, code := f.refusal(r); status != 0 {
+		Refuse(w, status, code)
+		return
+	}
 	switch {
 	case r.Method == http.MethodHead && r.URL.Path == "/"+Bucket:
 	case !inBucket:
 		Refuse(w, http.StatusNotFound, "NoSuchBucket")
 	case r.Method == http.MethodDelete:
-		delete(f.objects, key)
+		f.delete(key, r.URL.Query().Get("versionId"))
 		w.WriteHeader(http.StatusNoContent)
-	case !exists && (r.Method == http.MethodGet || ifMatch != ""):
+	case current.header == nil && (r.Method == http.MethodGet || r.Header.Get("If-Match") != ""):
 		Refuse(w, http.StatusNotFound, "NoSuchKey")
 	case r.Method == http.MethodGet:
-		maps.Copy(w.Header(), stored.header)
-		_, _ = w.Write(stored.body)
-	case exists && r.Header.Get("If-None-Match") == "*", ifMatch != "" && ifMatch != stored.header.Get("ETag"):
+		maps.Copy(w.Header(), current.header)
+		_, _ = w.Write(current.body)
+	case time.Since(current.written) < f.WriteGap:
+		Refuse(w, http.StatusTooManyRequests, "TooManyRequests")
+	case !f.meetsConditions(r, current.header.Get("ETag")):
 		Refuse(w, http.StatusPreconditionFailed, "PreconditionFailed")
 	default:
-		f.put(key, r)
+		maps.Copy(w.Header(), f.put(key, body, r.Header))
 	}
 }
 
-func (f *Fake) put(key string, r *http.Request) {
-	o := object{header: http.Header{}}
-	if r.Body != nil {
-		o.body, _ = io.ReadAll(r.Body) // it is in memory
+func (f *Fake) current(key string) object {
+	if versions := f.objects[key]; len(versions) > 0 {
+		return versions[len(versions)-1]
 	}
-	o.header.Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(o.body)))
-	for name, values := range r.Header {
+	return object{}
+}
+
+func (f *Fake) put(key string, body []byte, request http.Header) (answer http.Header) {
+	o := object{body: body, header: http.Header{}, written: time.Now()}
+	o.header.Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum(body)))
+	for name, values := range request {
 		if strings.HasPrefix(strings.ToLower(name), "x-amz-meta-") {
 			o.header.Set(name, values[0])
 		}
 	}
-	if f.objects == nil {
-		f.objects = map[string]object{}
+	f.writes++
+	if f.Versioning || f.FalseVersions {
+		o.id = fmt.Sprint("v", f.writes)
+		o.header.Set("X-Amz-Version-Id", o.id)
 	}
-	f.objects[key] = o
+	if f.objects == nil {
+		f.objects = map[string][]object{}
+	}
+	if !f.Versioning {
+		delete(f.objects, key)
+	}
+	f.objects[key] = append(f.objects[key], o)
+	return o.header
+}
+
+func (f *Fake) delete(key, id string) {
+	switch {
+	case !f.Versioning || f.objects[key] == nil:
+		delete(f.objects, key)
+	case id == "":
+		f.objects[key] = append(f.objects[key], object{})
+	default:
+		f.objects[key] = slices.DeleteFunc(f.objects[key], func(o object) bool { return o.id == id })
+	}
 }
 
 // Refuse answers with one of S3's error codes.

@@ -48,9 +48,20 @@ func StartSeaweedFS(tb testing.TB) (url string) {
 // start runs a server until the test ends, and waits until health answers with 200.
 func start(tb testing.TB, health string, env []string, program string, args ...string) {
 	tb.Helper()
-	if _, err := exec.LookPath(program); err != nil {
-		tb.Skipf("%s is not installed", program)
+	log := launch(tb, env, program, args...)
+	probe := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
+	for begun := time.Now(); time.Since(begun) < 2*time.Minute; <-time.After(100 * time.Millisecond) {
+		if answer, err := probe.Get(health); err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK {
+			return
+		}
 	}
+	tb.Fatalf("%s %s does not start:\n%s", program, strings.Join(args, " "), log)
+}
+
+// launch runs a program until the test ends.
+func launch(tb testing.TB, env []string, program string, args ...string) *testlog.Buffer {
+	tb.Helper()
+	skipWithout(tb, program)
 	var log testlog.Buffer
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = testsize.MemoryDir(tb), &log, &log
@@ -59,11 +70,12 @@ func start(tb testing.TB, health string, env []string, program string, args ...s
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	probe := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second}
-	for begun := time.Now(); time.Since(begun) < 2*time.Minute; <-time.After(100 * time.Millisecond) {
-		if answer, err := probe.Get(health); err == nil && answer.Body.Close() == nil && answer.StatusCode == http.StatusOK {
-			return
-		}
+	return &log
+}
+
+func skipWithout(tb testing.TB, program string) {
+	tb.Helper()
+	if _, err := exec.LookPath(program); err != nil {
+		tb.Skipf("%s is not installed", program)
 	}
-	tb.Fatalf("%s %s does not start:\n%s", program, strings.Join(args, " "), &log)
 }

@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"regexp"
 	"syscall"
 	"time"
 
@@ -34,7 +33,7 @@ func main() {
 		o.UsePathStyle = o.BaseEndpoint != nil // for MinIO and SeaweedFS
 	})
 	store := s3store.New(os.Getenv("BUCKET"), s3Client)
-	store.ObjectPrefix = "files/" // tusd's clients can delete any object under this prefix
+	store.ObjectPrefix = "files/" // tusd's clients can delete your objects under this prefix
 
 	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, store.Bucket, "raftlock/tusd")}
 	err = embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
@@ -46,25 +45,13 @@ func main() {
 			return err
 		}
 		mux := http.NewServeMux()
-		mux.Handle("/files/", withinPrefix(http.StripPrefix("/files/", uploads)))
+		mux.Handle("/files/", tusdlock.Resumable(http.StripPrefix("/files/", uploads)))
 		mux.Handle("/readyz", member.HealthHandler())
 		return serve(ctx, mux)
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-}
-
-// withinPrefix refuses an upload ID like ..%2Fraftlock, which ServeMux and tusd pass on, and SeaweedFS resolves.
-func withinPrefix(uploads http.Handler) http.Handler {
-	parent := regexp.MustCompile(`[/\\]\.\.[/\\+]`) // the object's key ends at a +
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if parent.MatchString(r.URL.Path) {
-			http.NotFound(w, r)
-			return
-		}
-		uploads.ServeHTTP(w, r)
-	})
 }
 
 // serve interrupts open uploads when ctx ends, and waits until they are saved and unlocked.

@@ -26,6 +26,7 @@ var claims = []claim{
 	{page: "README.md", prefix: "go run ./cmd/raftlock demo\ngo test ./...\n", file: "tests/repo/docs_test.go", test: "TestReadmeCommands"},
 	{page: "README.md", prefix: "go get ", file: "tests/repo/install_test.go", test: "TestLongGoGetAndGoInstall"},
 	{page: "docs/guides/arbiter.md", source: "examples/service/smallest/main.go", file: "tests/repo/docs_test.go", test: "TestDocExample"},
+	{page: "docs/guides/without-sql.md", source: "examples/tusd/guide_linux_test.go", test: "TestLongFirstLinesOfTheGuide"},
 	{page: "docs/guides/without-sql.md", source: "examples/tusd/main.go", file: "examples/tusd/main_linux_test.go", test: "TestLongRolloutKeepsOpenUploads"},
 	{page: "docs/guides/testing.md", source: "tests/stores/explore_guide_test.go", test: "TestExploreGuide"},
 	{page: "docs/guides/testing.md", source: "tests/stores/expire_test.go", test: "TestLateWriteAfterExpireIsRefused"},

@@ -42,6 +42,10 @@ const (
 // longer period, such as 48 h. The period must be at least 1 s. If it exceeds the cluster's maximum
 // TTL, Once returns [ErrInvalidTTL] instead of running fn.
 //
+// Give each job its own name: a success suppresses all calls with that name, whatever their periods. If
+// the periods differ by more than a tenth, a skipped call logs a warning, once an hour for each name. To keep
+// two jobs from running at the same time, give both the same [And].
+//
 // The results mean:
 //
 //	true, nil     fn ran here and succeeded
@@ -81,7 +85,10 @@ func Once(ctx context.Context, c RaftLockClient, name string, period time.Durati
 	}
 	j := &job{options: o, client: c, clock: clientenv.Clock(c), done: name + doneSuffix, period: period, shortest: shortestPeriod}
 	j.called, j.start = j.clock.Date(), j.clock.Mark()
-	return j.run(ctx, fn)
+	if ran, err = j.run(ctx, fn); !ran && err == nil {
+		j.tellOfOtherPeriod(ctx)
+	}
+	return ran, err
 }
 
 // job is one call of Once.
@@ -96,6 +103,9 @@ type job struct {
 	start    clock.Mark    // the same moment; the period counts from it
 	shortest time.Duration // the shortest TTL of the record; the cluster may raise it
 	outdated int64         // the token of the last record that lookAgain has tried to release
+
+	seen *LockInfo      // the record at the last look
+	log  *clientenv.Log // of that look
 }
 
 func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (ran bool, err error) {
@@ -161,10 +171,12 @@ func (j *job) checkPeriod(ctx context.Context) error {
 
 // look reads the lock that records a success. One that is not known is free.
 func (j *job) look(ctx context.Context) (*LockInfo, error) {
+	ctx, j.log = clientenv.WithLog(ctx, j.client)
 	info, err := j.client.GetLockInfo(ctx, &GetLockInfoRequest{LockID: j.done})
 	if errors.Is(err, ErrLockNotFound) || err == nil && info == nil {
-		return &LockInfo{LockID: j.done}, nil
+		info, err = &LockInfo{LockID: j.done}, nil
 	}
+	j.seen = info
 	return info, err
 }
 
@@ -320,6 +332,9 @@ func (j *job) acquireDone(ctx context.Context) (*LockInfo, error) {
 	metadata := map[string]string{}
 	maps.Copy(metadata, j.options.req.Metadata)
 	metadata[untilKey] = j.clock.Date().Add(rest).UTC().Format(untilLayout)
+	if len(metadata) < input.MaxEntries { // it only serves a warning
+		metadata[periodKey] = j.nominalPeriod(ctx).String()
+	}
 	res, err := j.client.Acquire(ctx, &AcquireRequest{LockID: j.done, ClientID: j.options.req.ClientID, TTL: max(rest, j.shortest), Metadata: metadata})
 	if err == nil && res != nil && res.Acquired {
 		lock := cmp.Or(res.Lock, &Lock{})

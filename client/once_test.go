@@ -71,7 +71,7 @@ func TestOnceResults(t *testing.T) {
 		third.reports(false)
 		isFree(t, cl, "job")
 		done := info(t, cl, "job:done")
-		equal(t, "the record", fmt.Sprint(done.OwnerID, done.Metadata), "web-2map[k:v once_until:"+until+"]")
+		equal(t, "the record", fmt.Sprint(done.OwnerID, done.Metadata), "web-2map[k:v once_period:20s once_until:"+until+"]")
 
 		take(t, cl, "job") // a job that is done needs no lock
 		startOnce(t, cl, client.NoWait()).reports(false)

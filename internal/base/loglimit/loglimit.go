@@ -24,6 +24,8 @@ type Limiter struct {
 	begun   time.Time // of the window
 	lines   int       // in the window
 	skipped int       // since the last line
+
+	subjects subjects
 }
 
 // Warn logs a warning, unless there were too many. The last line before a pause has the

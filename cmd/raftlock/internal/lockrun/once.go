@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
@@ -65,14 +66,19 @@ func (o *Once) runJob(s *invocation) error {
 	defer cancel()
 	var t *jobRun
 	turns, finished := make(chan *jobRun), make(chan error, 1)
+	next := time.Now().Add(o.every)
 	err := o.acquire(s, func(wait context.Context) error {
 		defer context.AfterFunc(wait, cancel)()
+		overdue := o.watchPeriod(wait, s.witness, next, cancel)
 		go func() { finished <- o.call(ctx, s.witness, turns) }()
 		select {
 		case t = <-turns:
 			s.undo = func() { t.result <- errNotDone; <-finished }
-			return nil
+			return overdue()
 		case err := <-finished:
+			if gaveUp := overdue(); gaveUp != nil && err != nil {
+				return gaveUp
+			}
 			return err
 		}
 	})
@@ -86,9 +92,47 @@ func (o *Once) runJob(s *invocation) error {
 	return o.runTurn(s, t, told, finished, cancel)
 }
 
+// watchPeriod calls giveUp if another client holds the lock when the next call is due, unless --try or --wait
+// sets the limit. That call waits in this one's place. Only the cluster's word counts, so the wait in an
+// outage goes on. overdue ends the watch, and returns an error if it has given up.
+func (o *Once) watchPeriod(ctx context.Context, locks client.Client, next time.Time, giveUp func()) (overdue func() error) {
+	if o.try || o.wait > 0 {
+		return func() error { return nil }
+	}
+	ctx, stop := context.WithCancel(ctx)
+	result := make(chan error, 1)
+	go func() {
+		defer close(result)
+		for pause := time.Until(next); ; pause = time.Second {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(pause):
+			}
+			if name, holder := o.otherHolder(ctx, locks); holder != "" {
+				result <- exit.New(exit.NotAcquired, fmt.Errorf("the job %s was not run: after --every %v, the lock %s is still held by %s; to wait longer, use --wait", o.name, o.every, name, view.Harmless(holder)))
+				giveUp()
+				return
+			}
+		}
+	}()
+	return func() error { stop(); return <-result }
+}
+
+// otherHolder names one of the locks that another client holds, and that client. Both are empty if none is known.
+func (o *Once) otherHolder(ctx context.Context, locks client.Client) (name, holder string) {
+	for _, name := range o.names() {
+		if info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name}); err == nil && o.isAnother(info.OwnerID) {
+			return name, info.OwnerID
+		}
+	}
+	return "", ""
+}
+
 // call calls client.Once, and hands its turn to the goroutine that runs commands.
 // Signals go straight to the command, so the end of ctx leaves nothing to drain.
 func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) error {
+	ctx = callctx.Once{Period: o.every, OnOtherPeriod: o.warnOfOtherPeriod}.In(ctx)
 	ran, err := o.outlastOutage(ctx, func(period time.Duration) (bool, error) {
 		return client.Once(callctx.WithoutDrain(ctx), locks, o.name, period, func(ctx context.Context, token int64) error {
 			t := &jobRun{ctx, token, make(chan error)}
@@ -103,6 +147,12 @@ func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 		o.warnIfKept(locks)
 	}
 	return err
+}
+
+func (o *Once) warnOfOtherPeriod(recorded string) {
+	o.warn("warning: the job %[1]s with --every %[2]v was skipped, because a job with the period %[3]s has succeeded under that name; "+
+		"give each job its own name, and share a lock with --and; if you have changed --every, wait, or run: raftlock release %[1]s:done --force",
+		o.name, o.every, recorded)
 }
 
 // outlastOutage repeats a call that has not reached the cluster, unless --try or --wait sets its limit.

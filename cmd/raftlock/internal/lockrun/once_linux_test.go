@@ -110,3 +110,29 @@ func (f *failingSlowly) Release(ctx context.Context, req *client.ReleaseRequest)
 	<-time.After(4 * time.Second)
 	return f.restarting.Release(ctx, req)
 }
+
+// Only the cluster's word that another client holds the lock ends the wait, and only after the period.
+func TestPeriodDoesNotEndTheWaitInAnOutage(t *testing.T) {
+	for outage, want := range map[time.Duration]time.Duration{0: time.Minute, time.Hour: time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			o, begun, gaveUp := &Once{Lock{name: "a", clientID: "me"}, time.Minute}, time.Now(), make(chan struct{})
+			overdue := o.watchPeriod(t.Context(), &heldAfterOutage{back: begun.Add(outage)}, begun.Add(o.every), func() { close(gaveUp) })
+			<-gaveUp
+			if err := overdue(); time.Since(begun) != want || !strings.Contains(fmt.Sprint(err), "held by other") {
+				t.Errorf("after an outage of %v, it gives up at %v: %v", outage, time.Since(begun), err)
+			}
+		})
+	}
+}
+
+type heldAfterOutage struct {
+	client.Client
+	back time.Time
+}
+
+func (h *heldAfterOutage) GetLockInfo(context.Context, *client.GetLockInfoRequest) (*client.LockInfo, error) {
+	if time.Now().Before(h.back) {
+		return nil, client.ErrUnavailable
+	}
+	return &client.LockInfo{OwnerID: "other"}, nil
+}

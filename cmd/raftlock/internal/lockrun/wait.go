@@ -213,7 +213,10 @@ func (l *Lock) tellHolder(ctx context.Context, locks *witness) {
 // notAcquired is why there is no lock.
 func (l *Lock) notAcquired(ctx context.Context, locks client.Client, err error) error {
 	e, _ := errors.AsType[*client.ClientError](err)
+	_, explained := errors.AsType[*exit.Error](err)
 	switch {
+	case explained:
+		return err
 	case connect.IsHeldBack(err):
 		return exit.New(exit.NoCluster, err)
 	case errors.Is(err, client.ErrLockHeld) && !errors.Is(err, client.ErrTimeout):

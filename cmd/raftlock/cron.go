@@ -25,7 +25,9 @@ to trigger, pause or resume the job.
 
 raftlock cron keeps running through cluster outages. It shuts down on SIGTERM, SIGINT,
 SIGHUP or SIGQUIT, and gives a running COMMAND up to --drain to finish. After that, COMMAND
-gets SIGTERM, then SIGKILL after --kill-after, and another machine repeats the run.
+gets SIGTERM, and the processes that outlive it are told to stop, too. raftlock keeps the lock
+until all have ended, and another machine then repeats the run. It kills them only if you
+pass --kill-after, if you send another signal after --drain, or if the lock is lost.
 
 Exit codes:
 

@@ -35,8 +35,13 @@ if COMMAND and all its other processes exit by themselves.
 raftlock lock connects through HTTPS_PROXY if it is set. To connect directly, list the
 members in NO_PROXY.
 
-These signals are forwarded to COMMAND: HUP, INT, QUIT, TERM, USR1, USR2, ALRM, TSTP,
-CONT, and the real-time signals 35 to 64.
+These signals are forwarded to COMMAND alone: TERM, HUP, USR1, USR2, ALRM, and the
+real-time signals 35 to 64. Those of a terminal go to its whole process group: INT, QUIT,
+TSTP, CONT, WINCH, and the HUP of a hangup.
+
+If COMMAND ends after TERM, HUP, INT or QUIT, its remaining processes are told to stop.
+raftlock keeps the lock until they have, and prints what it waits for. It kills them only
+if you pass --kill-after, if you send a second signal, or if the lock is lost.
 
 Exit codes:
 ` + lockrun.ExitCodes,

@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/poll"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/schedule"
@@ -118,7 +119,7 @@ func (c *Cron) reapBetweenRuns() (stop func()) {
 }
 
 // runCommand gives each run its own signals, so that none from between two runs is passed on.
-// A signal that ends cron ends the run's context after --drain, and so the command.
+// A signal that ends cron ends the run's context after --drain. The command is then asked to stop.
 func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
 	defer signal.Stop(s.signals)
@@ -126,13 +127,17 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 		s.limit = supervise.Now().Add(c.maxHold)
 	}
 	c.supervising.Lock()
-	result, err := c.supervise(s, run)
+	held, unwatch := watchRun(s, run)
+	result, err := c.supervise(s, held)
+	unwatch()
 	c.supervising.Unlock()
 	switch {
 	case err != nil:
 		return s.notRun(err)
 	case result.Reason != supervise.ByItself:
-		return c.ended(s, result, run)
+		return c.ended(s, result, held)
+	case result.Stopped: // it may have stopped halfway, whatever its exit code
+		return errors.New("a shutdown has stopped the command")
 	case result.Broadcast: // it may have stopped halfway, whatever its exit code
 		return errors.New("the command got SIGTERM along with raftlock; with systemd, set KillMode=mixed to let it finish")
 	case slices.Contains(c.permanent, result.State.ExitCode()):
@@ -143,6 +148,30 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 		return schedule.Permanent(errCutShort)
 	}
 	return nil
+}
+
+// watchRun tells the two reasons apart for which the context of a run ends. At the end of --drain, it
+// closes s.stop, and the lock is still renewed. The run that it returns ends only with the lock.
+func watchRun(s *invocation, run *jobRun) (held *jobRun, unwatch func()) {
+	ctx, end := context.WithCancelCause(context.Background())
+	stop := make(chan struct{})
+	s.stop = stop
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-run.Done():
+		}
+		loss := run.Err()
+		if !errors.Is(loss, client.ErrLockLost) {
+			signal.Notify(s.signals, exit.Heeded(endings()...)...)
+			close(stop)
+			_ = poll.Until(ctx, func() bool { loss = s.witness.refusal(); return loss != nil }) // or until unwatch
+		}
+		end(loss)
+	})
+	return &jobRun{ctx: ctx, token: run.token}, func() { end(nil); watcher.Wait() }
 }
 
 func (c *Cron) report(due time.Time, err error) {

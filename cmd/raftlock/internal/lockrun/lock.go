@@ -58,6 +58,7 @@ type Lock struct {
 	metadata flags.Metadata
 	clientID string
 	grace    time.Duration
+	patient  bool // --kill-after was not given
 	linger   time.Duration
 
 	log io.Writer
@@ -89,7 +90,7 @@ func (l *Lock) Run(cmd *cobra.Command, _ []string) error { return l.run(cmd, l.r
 // registerFlags adds the flags that lock and once have in common.
 func (l *Lock) registerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, even through an outage; at most 24h; default: until the lock is granted or the cluster is unavailable (with once, for 10m), requeuing every 24h")
+	f.DurationVar(&l.wait, "wait", 0, "how long to wait for the lock, even through an outage; at most 24h; default: until the lock is granted or the cluster is unavailable, requeuing every 24h; with once, for --every, or at most 10m in an outage")
 	f.BoolVar(&l.try, "try", false, "do not wait if the lock is held")
 	flags.FromEnvironment(cmd, "wait")
 	l.registerHoldFlags(cmd)
@@ -103,7 +104,7 @@ func (l *Lock) registerHoldFlags(cmd *cobra.Command) {
 	f.Int32Var(&l.priority, "priority", 0, "`number` from -1000 to 1000; waiters with a higher priority get the lock first")
 	f.Var(&l.metadata, "metadata", "`key=value` to show with the lock; repeatable")
 	f.StringVar(&l.clientID, "client-id", "", "`name` of the holder; default: host name, process ID and a random suffix")
-	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less")
+	f.DurationVar(&l.grace, "kill-after", 0, "time between SIGTERM and SIGKILL, at most a third of --ttl; default: 5s, or a sixth of --ttl if that is less, but no limit for a stop that you ask for while the lock is held")
 	f.DurationVar(&l.linger, "linger", 5*time.Second, "how long to keep the lock for processes that COMMAND leaves running, before terminating them; at most 24h")
 	flags.FromEnvironment(cmd, "ttl", "priority", "client-id", "kill-after", "linger")
 	l.conn.Register(cmd)
@@ -143,7 +144,7 @@ func (l *Lock) check(cmd *cobra.Command) error {
 	case l.grace > l.ttl/3:
 		return exit.Misuse("--kill-after %v is more than a third of --ttl %v: lower --kill-after or raise --ttl", l.grace, l.ttl)
 	case !changed("kill-after"):
-		l.grace, l.fitsTTL = defaultGrace(l.ttl), !changed("ttl")
+		l.grace, l.fitsTTL, l.patient = defaultGrace(l.ttl), !changed("ttl"), true
 	}
 	return l.share.check(cmd)
 }
@@ -171,6 +172,7 @@ type invocation struct {
 	gaveUp  time.Time      // when a signal has ended the wait; zero if none has
 
 	limit supervise.Instant // of cron's --max-hold; zero if there is none
+	stop  <-chan struct{}   // closed after cron's --drain; otherwise nil
 }
 
 // errCutShort is why a run of once or cron has failed although its command has exited with 0.
@@ -275,11 +277,16 @@ func (l *Lock) supervise(s *invocation, held holding) (supervise.Result, error) 
 	defer signal.Stop(resizes)
 	letCommandAskForTerminal()
 	spec := l.spec(s.path, held, s.witness, s.terms, s.signals, children, resizes)
-	spec.Limit = s.limit
+	spec.Limit, spec.Stop = s.limit, s.stop
 	result, err := supervise.Run(spec)
 	if result.CutShort != "" {
 		briefly(func() {
 			l.say("warning: terminated processes that the command left running: %s; their work may be incomplete; they have --linger (now %v) to finish, unless a signal, a lost lock or cron's --max-hold comes first", result.CutShort, l.linger)
+		})
+	}
+	if result.Killed != "" {
+		briefly(func() {
+			l.say("warning: killed %s, still running %v after the request to stop; see --kill-after", result.Killed, spec.Grace)
 		})
 	}
 	return result, err
@@ -320,10 +327,16 @@ func (l *Lock) spec(path string, held holding, w *witness, terms, signals, child
 		Path: path, Args: l.command, Env: l.environment(held),
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Name: l.what(), End: w.first(), Ends: w.ends, Lost: held.Done(),
-		Grace: grace, Guard: guard, Linger: l.linger, Adopt: true,
+		Grace: grace, Guard: guard, Patient: l.patient, Linger: l.linger, Adopt: true,
 		Terms: terms, Signals: signals, FlushSignals: flushSignals, Children: children, Resizes: resizes,
-		PauseGC: pauseGC, Notice: l.notice,
+		PauseGC: pauseGC, Notice: l.notice, Waiting: l.tellWaiting,
 	}
+}
+
+func (l *Lock) tellWaiting(processes string) {
+	briefly(func() {
+		l.say("the command has ended; keeping the lock and waiting for %s to stop; a second signal ends the wait", processes)
+	})
 }
 
 func (l *Lock) notice(sentence string) {

@@ -204,6 +204,18 @@ func (w *witness) Renew(ctx context.Context, req *client.RenewRequest) (*client.
 	return res, err
 }
 
+// refusal is the error of a renewal that has found one of the locks lost, or nil.
+func (w *witness) refusal() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for lock := range w.locks {
+		if grantIsOver(w.failed[lock]) {
+			return w.failed[lock]
+		}
+	}
+	return nil
+}
+
 // whyNotRenewed is the error of the last renewal, in brackets. It is empty if none failed.
 func (w *witness) whyNotRenewed() string {
 	w.mu.Lock()

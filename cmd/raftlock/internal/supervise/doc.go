@@ -36,11 +36,22 @@
 // The supervisor adopts the family's orphans. If it is killed, the watchdog finds them
 // by a mark that they inherit: a random soft limit on the resident set (ulimit -m).
 //
-// After a normal exit, what the command leaves behind has Spec.Linger to finish. SIGHUP, SIGINT,
-// SIGQUIT and SIGTERM cancel that time, also in advance, and SIGTSTP is ignored during it.
-// Then what is left gets SIGTERM, and SIGKILL after Spec.Grace. There is one
-// exception: if the command has died of a SIGTERM that was passed on, its group gets no second one.
-// So a process that was started in that group after the signal gets only SIGKILL.
+// After a normal exit, what the command leaves behind has Spec.Linger to finish, and after a crash no time.
+// Then it gets SIGTERM, and SIGKILL after Spec.Grace. SIGTSTP is ignored while the supervisor waits for it.
+//
+// # Signals
+//
+// A signal goes to the command alone, as it would without a supervisor. The whole group gets those that
+// a terminal sends: SIGINT, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH, and SIGHUP if the terminal has just hung up.
+// The supervisor cannot tell who has sent a signal, or whether it was sent to its own group.
+//
+// SIGHUP, SIGINT, SIGQUIT and SIGTERM ask for a shutdown, and cancel Spec.Linger, also in advance. When
+// the command has ended, the rest gets SIGTERM. After SIGINT or SIGQUIT, those are left out that
+// have got that signal and do not ignore it. With Spec.Patient, no SIGKILL follows until a second signal
+// comes or the lock ends. A SIGHUP that the command outlives by 5 s was a reload, and earns no patience.
+//
+// The supervisor and the watchdog together send the family one SIGTERM of their own. So a process
+// that was started after it gets only SIGKILL.
 //
 // # What it cannot do
 //

@@ -253,15 +253,12 @@ func (f family) knows(p process) bool {
 
 // terminate asks the family to end: SIGTERM, and SIGCONT so that who is stopped
 // hears it. After killAt it continues nobody: another may have the lock by then.
-// It leaves out the targets in except, and does nothing after an earlier call.
-func (f family) terminate(once termOnce, killAt Instant, except ...int) {
+// It does nothing after an earlier call.
+func (f family) terminate(once termOnce, killAt Instant) {
 	table, _ := processes() // see find
 	targets := f.find(table)
 	once.do(min(killAt.Sub(Now())/2, forgetAfter), func() {
 		for _, target := range targets {
-			if slices.Contains(except, target) {
-				continue
-			}
 			_ = unix.Kill(target, unix.SIGTERM) // ESRCH: it has ended; EPERM: it has changed its user
 			if Now() < killAt {
 				_ = unix.Kill(target, unix.SIGCONT)
@@ -369,4 +366,9 @@ func (f family) left() []process {
 		return []process{{pid: f.group, group: f.group}}
 	}
 	return f.living(table)
+}
+
+// isBlind reports whether a result of left only stands for the group.
+func (f family) isBlind(left []process) bool {
+	return len(left) == 1 && left[0] == process{pid: f.group, group: f.group}
 }

@@ -204,6 +204,9 @@ func (s *supervisor) resume() {
 
 // tick looks for what happens at the terminal without an event.
 func (s *supervisor) tick() {
+	if s.tty.foreground() == 0 {
+		s.ticksWithoutTerminal++
+	}
 	s.offerTerminal()
 	table, err := processes()
 	if err != nil {

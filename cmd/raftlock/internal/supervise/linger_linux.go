@@ -11,7 +11,7 @@ import (
 func (s *supervisor) lingering() bool { return s.lingerEnd != 0 && !s.stopping }
 
 // linger handles the processes that outlive the command. After a normal exit they get Spec.Linger.
-// After a signal they are terminated at once.
+// After a crash they are terminated at once.
 func (s *supervisor) linger() {
 	if s.child.killedBy != 0 {
 		s.begin(ByItself)
@@ -19,14 +19,21 @@ func (s *supervisor) linger() {
 	}
 	if s.lingerEnd == 0 && !s.signalled {
 		s.lingerEnd = Now().Add(s.lingerTime())
-		// Background jobs ignore a ^C, so it must reach this process. One that needs the terminal asks for it.
-		if s.Linger > 0 && s.tty.foreground() == s.child.pid && s.tty.give(s.tty.own) == nil {
-			s.handed = false
+		if s.Linger > 0 {
+			s.takeKeys()
 		}
 	}
 	if s.signalled || Now() >= s.lingerEnd {
-		s.cutShort = s.describeLeft()
+		s.cutShort = s.describe(s.left)
 		s.begin(ByItself)
+	}
+}
+
+// takeKeys takes the terminal from the processes that the command has left. Background jobs ignore
+// a ^C, so it must reach this process. One that needs the terminal asks for it.
+func (s *supervisor) takeKeys() {
+	if s.tty.foreground() == s.child.pid && s.tty.give(s.tty.own) == nil {
+		s.handed, s.hadTerminal = false, s.child.killedBy != 0
 	}
 }
 
@@ -43,23 +50,23 @@ func (s Spec) lingerTime() time.Duration {
 func (s *supervisor) stopLingering() {
 	s.signalled = true
 	if s.lingering() {
-		s.cutShort = s.describeLeft()
+		s.cutShort = s.describe(s.left)
 	}
 }
 
-// describeLeft names the processes that were running at the last look.
-func (s *supervisor) describeLeft() string {
+// describe names some processes of the family.
+func (s *supervisor) describe(list []process) string {
 	const most = 10
-	if len(s.left) == 0 { // /proc hides them, or each lives too briefly
+	if len(list) == 0 || s.family.isBlind(list) { // /proc hides them, or each lives too briefly
 		return fmt.Sprintf("process group %d", s.family.group)
 	}
-	slices.SortFunc(s.left, func(a, b process) int { return a.pid - b.pid })
+	slices.SortFunc(list, func(a, b process) int { return a.pid - b.pid })
 	var names []string
-	for _, p := range s.left[:min(most, len(s.left))] {
+	for _, p := range list[:min(most, len(list))] {
 		names = append(names, fmt.Sprintf("%q (pid %d)", p.name, p.pid))
 	}
-	if len(s.left) > most {
-		names = append(names, fmt.Sprintf("and %d more", len(s.left)-most))
+	if len(list) > most {
+		names = append(names, fmt.Sprintf("and %d more", len(list)-most))
 	}
 	return strings.Join(names, ", ")
 }

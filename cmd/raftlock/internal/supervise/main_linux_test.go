@@ -180,6 +180,7 @@ type job struct {
 	NoTerminal   bool // also if the tests have one
 	OwnMounts    bool // it has a mount namespace of its own
 	StopGate     bool // the gate stops before it becomes the script
+	Patient      bool
 	Grace, Guard time.Duration
 }
 
@@ -192,6 +193,7 @@ type outcome struct {
 	Reason Reason
 	Error  string
 	Late   bool
+	Killed string
 	At     Instant
 }
 
@@ -211,7 +213,7 @@ func work(text string) error {
 		Path: "/bin/sh", Args: []string{"sh", "-c", j.Script}, Env: append(os.Environ(), jobEnv+"=", fmt.Sprint(stopGateEnv, "=", j.StopGate)),
 		Stdin: os.Stdin, Stdout: os.Stderr, Stderr: os.Stderr,
 		Name: "jobs", End: Now().Add(j.TTL), Ends: ends, Lost: lost,
-		Grace: j.Grace, Guard: j.Guard, Signals: signals, Children: children, Adopt: true,
+		Grace: j.Grace, Guard: j.Guard, Patient: j.Patient, Signals: signals, Children: children, Adopt: true,
 		PauseGC: func() func() {
 			before := debug.SetGCPercent(-1)
 			return func() { debug.SetGCPercent(before) }
@@ -254,7 +256,7 @@ func work(text string) error {
 		}()
 	}
 	result, err := Run(spec)
-	o := outcome{Done: true, Reason: result.Reason, Late: errors.Is(err, ErrLate), At: Now()}
+	o := outcome{Done: true, Reason: result.Reason, Killed: result.Killed, Late: errors.Is(err, ErrLate), At: Now()}
 	if err != nil {
 		o.Error = err.Error()
 	} else if status := result.State.Sys().(syscall.WaitStatus); status.Signaled() {

@@ -66,27 +66,34 @@ type supervisor struct {
 	undone  bool // we have continued the command because we could not stop with it
 	looks   int  // for how many more ticks a SIGSTOP may be the late answer to a stop that we have ended
 
+	hadTerminal          bool // the command had it when a signal ended it, and we have taken it back
+	ticksWithoutTerminal int  // since it has hung up
+
 	// These are set only if the gate's answer is late, or the child has stopped before it came.
 	opened    <-chan error
 	stoppedBy unix.Signal
 
-	passedTerm  bool // we have passed on a SIGTERM
 	interrupted bool // see Result
 	broadcast   bool // likewise
 
 	signalled bool      // we have passed on a signal that asks the command to terminate
 	lingerEnd Instant   // zero until the command has exited and left processes running
-	left      []process // those that gone has last seen
+	left      []process // those that were seen last; see look
 	cutShort  string    // see Result
+	shutdown  shutdown
+	insisted  bool      // a second signal has come during the shutdown
+	survivors []process // see noteSurvivors
 
-	events   <-chan unix.Signal // child's, nil when that has ended
-	due      bool               // the watchdog may have sent SIGTERM, or keepTime SIGKILL
-	stopping bool
-	reason   Reason
-	killAt   Instant
-	killer   *time.Timer // kills the group at killAt; nil if none is set
-	killed   bool        // look has sent SIGKILL
-	over     bool
+	events     <-chan unix.Signal // child's, nil when that has ended
+	ended      bool               // it has; events is nil before its start, too
+	due        bool               // the watchdog may have sent SIGTERM, or keepTime SIGKILL
+	stopping   bool               // SIGKILL is planned
+	terminated bool               // begin has sent SIGTERM to all
+	reason     Reason
+	killAt     Instant
+	killer     *time.Timer // kills the group at killAt; nil if none is set
+	killed     bool        // look has sent SIGKILL
+	over       bool
 }
 
 // start makes the three processes, or none.
@@ -289,6 +296,8 @@ func (s *supervisor) attend() {
 			s.extend(end)
 		case <-lost:
 			s.begin(LockLost)
+		case <-s.Stop:
+			s.forceShutdown()
 		case sig := <-s.Signals:
 			s.takeSignals(sig)
 		case sig := <-s.Terms: // last: an older SIGTSTP must not stop the cleanup
@@ -302,7 +311,7 @@ func (s *supervisor) attend() {
 				s.keepTime(func() { s.stopped(sig) })
 			} else {
 				s.takeAllSignals() // they are not late: the command may have got its own copy, and caught it
-				s.events = nil
+				s.events, s.ended = nil, true
 			}
 		case word, ok := <-s.said:
 			s.heard(word, ok)
@@ -317,6 +326,8 @@ func (s *supervisor) attend() {
 // next is when there will be something to do.
 func (s *supervisor) next() Instant {
 	switch {
+	case s.ended && s.shutdown.signal != 0 && !s.stopping: // no signal tells of the end of a grandchild
+		return min(s.termAt(s.end), Now().Add(5*pace))
 	case s.lingering(): // no signal tells of a process that becomes a daemon
 		return min(s.termAt(s.end), s.lingerEnd, Now().Add(10*pace))
 	case !s.stopping:
@@ -339,17 +350,14 @@ func (s *supervisor) begin(reason Reason) {
 		return
 	}
 	if s.lingering() {
-		s.cutShort = s.describeLeft()
+		s.cutShort = s.describe(s.left)
 	}
 	s.stop(reason)
+	s.terminated = true
 	if reason == LockLost { // this process may be stopped before its SIGKILL
 		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
 	}
-	var except []int
-	if reason == ByItself && s.passedTerm && s.child.killedBy == unix.SIGTERM {
-		except = []int{-s.family.group} // the rest of the group has got that signal, too
-	}
-	s.keepTime(func() { s.family.terminate(s.dog.term, s.killAt, except...) })
+	s.keepTime(func() { s.family.terminate(s.dog.term, s.killAt) })
 	s.noteTerminal()
 }
 
@@ -363,6 +371,9 @@ func (s *supervisor) stop(reason Reason) {
 		s.killAt = at
 		s.stopKiller()
 		s.killer = s.family.signalAt(at, unix.SIGKILL)
+	}
+	if !s.stopping {
+		s.survivors = s.left // there may be no time for another look
 	}
 	s.stopping = true
 }
@@ -387,16 +398,30 @@ func (s *supervisor) look() {
 	if s.events == nil && (s.due || Now() >= s.dueAt(s.end)) {
 		s.begin(OutOfTime)
 	}
+	if s.insisted && !s.terminated {
+		s.begin(ByItself)
+	}
 	if s.stopping && Now() >= s.killAt {
 		s.keepTime(s.family.kill)
 		s.killed = true
 	}
 	if s.events != nil {
+		if s.stopping && !s.killed {
+			s.keepTime(func() { s.left = s.family.left() })
+			s.noteSurvivors()
+		}
 		return
 	}
 	// The command has ended; what it leaves behind must end too.
 	s.keepTime(func() { s.over = s.gone() || s.stopping && staysBlind(s.killAt) })
-	if !s.over && !s.stopping {
+	if s.stopping {
+		s.noteSurvivors()
+	}
+	switch {
+	case s.over || s.terminated || s.reason != ByItself:
+	case s.shutsDown():
+		s.awaitRest()
+	default:
 		s.linger()
 	}
 }
@@ -437,9 +462,12 @@ func (s *supervisor) finish() (Result, error) {
 	s.stopKiller()
 	state, err := s.child.reap()
 	killed := err == nil && !state.Exited()
-	had := s.tty.foreground() == s.child.pid
+	had := s.hadTerminal || s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
-	return Result{State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted, CutShort: s.cutShort, Broadcast: s.broadcast}, cmp.Or(refused, err)
+	return Result{
+		State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted,
+		CutShort: s.cutShort, Killed: s.describeKilled(), Stopped: s.shutdown.forced, Broadcast: s.broadcast,
+	}, cmp.Or(refused, err)
 }
 
 // takeSignals handles some signals, and those that wait behind them. It reports whether one
@@ -479,13 +507,14 @@ func continues(sig os.Signal) bool {
 // signal does what a signal to the supervisor is for: most are for the command.
 func (s *supervisor) signal(sig os.Signal) {
 	number, ok := sig.(unix.Signal)
-	if slices.Contains([]unix.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM}, number) {
-		s.stopLingering()
+	if asksToEnd(number) {
+		s.askToEnd(number)
 	}
+	restIsAwaited := s.lingering() || s.shutdown.toldAt != 0 && !s.stopping
 	switch {
 	case !ok:
-	case number == unix.SIGTSTP && s.lingering(): // no event would tell of the stop, so nobody would continue them
-	case number == unix.SIGTERM && s.lingering(): // the next look sends it
+	case number == unix.SIGTSTP && restIsAwaited: // no event would tell of the stop, so nobody would continue them
+	case number == unix.SIGTERM && s.ended && s.shutdown.toldAt == 0 && !s.stopping: // a later look sends it
 	case number == unix.SIGTSTP:
 		s.asked = true
 		s.pass(number)
@@ -493,12 +522,22 @@ func (s *supervisor) signal(sig os.Signal) {
 		s.asked = false
 		s.resume()
 	case number == unix.SIGTERM || number == unix.SIGHUP:
-		s.passedTerm = s.passedTerm || number == unix.SIGTERM
-		s.pass(number)
+		s.forward(number)
 		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:
 		s.interrupted = s.interrupted || number == unix.SIGINT && s.events == nil
-		s.pass(number)
+		s.forward(number)
+	}
+}
+
+// forward sends a signal to the command alone, as kill would without a supervisor. The whole group gets
+// those of a terminal, and those that come after the command's end.
+func (s *supervisor) forward(sig unix.Signal) {
+	ofTerminal := isKey(sig) || sig == unix.SIGWINCH || sig == unix.SIGHUP && s.hungUp()
+	if ofTerminal || s.ended {
+		s.pass(sig)
+	} else {
+		_ = unix.Kill(s.child.pid, sig) // it is not reaped, so it is there
 	}
 }
 

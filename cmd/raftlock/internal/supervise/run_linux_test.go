@@ -569,15 +569,14 @@ func (r *rig) terms() int {
 	return len(terms)
 }
 
-// A script dies of the SIGTERM that is passed on, and leaves its worker behind. The worker has got
-// that signal too, and may give up its cleanup at a second one. A job in another group has got none.
+// A script dies of the SIGTERM that is passed on, and leaves its worker and a job in another group behind.
+// Both are told to stop. The worker may give up its cleanup at a second signal.
 func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 	t.Parallel()
 	r := start(t, job{TTL: long, Grace: long / 4, NoTerminal: true, Script: `
 		bash -c 'set -m; sh -c "echo \$\$ >job; exec sleep 600" &'
 		(trap 'echo >>terms' TERM; say ready; until test -e go; do sleep 0.05; done) &
 		until test -s job; do sleep 0.05; done
-		trap 'until test -e terms; do sleep 0.05; done; trap - TERM; kill $$' TERM # or two signals may merge
 		say waiting
 		wait`})
 	r.hears("ready")
@@ -585,6 +584,7 @@ func TestWorkerOfAScriptGetsOneSIGTERM(t *testing.T) {
 	other := r.pidIn("job")
 	r.kill(unix.SIGTERM)
 	eventually(t, "the job has ended", func() bool { p := r.child(other); return p.pid == 0 || p.ended() })
+	eventually(t, "the worker has got SIGTERM", func() bool { return r.terms() > 0 })
 	r.tell("go")
 	if o := r.result(); o.Code != -int(unix.SIGTERM) || r.terms() != 1 {
 		t.Errorf("the worker has got SIGTERM %d times: %+v", r.terms(), o)

@@ -48,10 +48,16 @@ type Spec struct {
 	// Lost, when closed, says that there is no lock any more: the command is
 	// ended.
 	Lost <-chan struct{}
+	// Stop, when closed, has the effect of a SIGTERM in Terms. But the command itself is then
+	// ended like the processes that it leaves: after Grace unless Patient is set, and at a second signal.
+	Stop <-chan struct{}
 
 	// Grace is the time between SIGTERM and SIGKILL, Guard what lies between
 	// SIGKILL and the end. Neither is negative.
 	Grace, Guard time.Duration
+	// Patient lets the processes that outlive a command which was asked to stop take as long as
+	// the lock lasts. Otherwise they have Grace.
+	Patient bool
 	// Linger is how long the processes that the command leaves running may take
 	// to finish, if it exits normally. They are supervised like the command.
 	Linger time.Duration
@@ -59,8 +65,8 @@ type Spec struct {
 	// shortened, so that those processes can be terminated before.
 	Limit Instant
 
-	// Signals are passed on to the command's group; SIGTSTP and SIGCONT are what
-	// the supervisor's own work needs.
+	// Signals are passed on to the command, and those of a terminal to its group.
+	// SIGTSTP and SIGCONT are what the supervisor's own work needs.
 	Signals <-chan os.Signal
 	// Terms gets SIGTERM, so that it finds room when Signals is full. It is passed on
 	// after the signals that wait there.
@@ -88,6 +94,8 @@ type Spec struct {
 	// Notice, if not nil, is told in one sentence what the user should know:
 	// that the command is stopped, say. It must return soon, also if nobody reads.
 	Notice func(sentence string)
+	// Waiting, if not nil, is told once which processes Patient waits for. It must return soon, too.
+	Waiting func(processes string)
 }
 
 // Reason is why a command was ended, if it was.
@@ -117,6 +125,10 @@ type Result struct {
 	// CutShort names the processes that the command left running at a normal exit, and that
 	// were terminated before they finished. It is empty if there were none.
 	CutShort string
+	// Killed names the processes that have got SIGKILL, as far as they were seen shortly before.
+	Killed string
+	// Stopped says that Spec.Stop was closed before all processes had ended.
+	Stopped bool
 	// Broadcast says that the watchdog has got a SIGTERM. That was sent to all processes, as
 	// systemd does by default, so the command has got it, too.
 	Broadcast bool

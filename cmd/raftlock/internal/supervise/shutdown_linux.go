@@ -1,0 +1,147 @@
+package supervise
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// echoTime is how long further signals count as copies of the first. timeout signals its child and then
+	// its own group, and a hangup comes from both the shell and the kernel.
+	echoTime = 100 * time.Millisecond
+	// answerTime is how soon after a signal the command's end counts as the answer to it.
+	answerTime = 5 * time.Second
+	// quietTime is how long the processes may take to stop before the user is told of them.
+	quietTime = 500 * time.Millisecond
+)
+
+// shutdown is a stop that somebody has asked for while the lock is healthy. The command gets the
+// signal. When it has ended, the rest of its family is told to stop, and may take its time.
+type shutdown struct {
+	signal unix.Signal // the last one that has asked for it; 0 if none has
+	at     Instant     // when that came
+	forced bool        // by Spec.Stop
+	toldAt Instant     // when the rest was told to stop; zero before that
+	said   bool        // the user knows what is waited for
+}
+
+// asksToEnd reports whether a signal ends a program that follows the conventions.
+func asksToEnd(sig unix.Signal) bool {
+	return sig == unix.SIGHUP || sig == unix.SIGTERM || isKey(sig)
+}
+
+// isKey reports whether a signal is that of ^C or ^\.
+func isKey(sig unix.Signal) bool { return sig == unix.SIGINT || sig == unix.SIGQUIT }
+
+// askToEnd notes such a signal. A second one ends the patience, unless the command is there to answer it.
+func (s *supervisor) askToEnd(sig unix.Signal) {
+	s.stopLingering()
+	d := &s.shutdown
+	switch isEcho := d.signal != 0 && Now() < d.at.Add(echoTime); {
+	case isEcho && sig != unix.SIGTERM:
+	case isEcho:
+		d.signal = sig // the rest must get it, too
+	case d.toldAt != 0 || d.forced:
+		s.insisted = true
+	case d.signal == unix.SIGTERM: // the rest must still get that
+		d.at = Now()
+	default:
+		d.signal, d.at = sig, Now()
+	}
+}
+
+// forceShutdown answers Spec.Stop.
+func (s *supervisor) forceShutdown() {
+	s.Stop = nil
+	if s.stopping {
+		return
+	}
+	s.signal(unix.SIGTERM)
+	s.shutdown.forced = true
+	if !s.Patient {
+		s.stop(ByItself)
+	}
+}
+
+// shutsDown reports whether the command, which has ended, was asked to. A key does not
+// reach the supervisor while the command has the terminal.
+func (s *supervisor) shutsDown() bool {
+	d := &s.shutdown
+	switch outlived := d.toldAt == 0 && Now() >= d.at.Add(answerTime); {
+	case outlived && d.signal == unix.SIGHUP: // it was a reload
+		d.signal = 0
+	case outlived && isKey(d.signal): // the rest may be younger than that signal
+		d.signal = unix.SIGTERM
+	}
+	if d.signal == 0 && isKey(s.child.killedBy) && s.tty.foreground() == s.child.pid {
+		d.signal, d.at = s.child.killedBy, Now()
+	}
+	return d.signal != 0
+}
+
+// awaitRest does what is due in a shutdown, after the command's end.
+func (s *supervisor) awaitRest() {
+	d := &s.shutdown
+	switch {
+	case s.family.isBlind(s.left): // nobody could tell when they have ended
+		s.begin(ByItself)
+	case d.toldAt == 0 && Now() >= d.at.Add(echoTime): // so a signal that answers what they do next is no echo
+		d.toldAt = Now()
+		s.tellRest()
+	case d.toldAt != 0 && !d.said && !s.stopping && Now() >= d.toldAt.Add(quietTime):
+		d.said = true
+		if left := s.describe(s.left); s.Waiting != nil {
+			s.keepTime(func() { s.Waiting(left) })
+		}
+	}
+}
+
+// tellRest asks the processes that the command has left to stop.
+func (s *supervisor) tellRest() {
+	if s.child.killedBy == 0 {
+		s.cutShort = s.describe(s.left)
+	}
+	s.takeKeys()
+	if !s.Patient {
+		s.stop(ByItself)
+	}
+	if !isKey(s.shutdown.signal) {
+		s.keepTime(func() { s.family.terminate(s.dog.term, s.killBy(s.end)) })
+		return
+	}
+	// The group has got that signal, and many programs give up their cleanup at a second one.
+	// But a shell's background jobs ignore it.
+	s.keepTime(func() {
+		for _, p := range s.left {
+			if p.group != s.family.group || Ignores(p.pid, s.shutdown.signal) {
+				_ = unix.Kill(p.pid, unix.SIGTERM) // see terminate
+			}
+			_ = unix.Kill(p.pid, unix.SIGCONT)
+		}
+	})
+}
+
+// hungUp reports whether the terminal has just gone. Long after that, a SIGHUP is somebody's own.
+func (s *supervisor) hungUp() bool {
+	return s.tty != nil && s.tty.foreground() == 0 && s.ticksWithoutTerminal < 5
+}
+
+// noteSurvivors keeps the list of those who ran at the last look before SIGKILL. A later look
+// would miss them, because the watchdog and a timer send that signal, too.
+func (s *supervisor) noteSurvivors() {
+	if Now() < s.firstKill() {
+		s.survivors = s.left
+	}
+}
+
+// firstKill is when the supervisor or the watchdog sends SIGKILL.
+func (s *supervisor) firstKill() Instant { return min(s.killAt, s.end.Add(-s.Guard)) }
+
+// describeKilled names the processes that have got SIGKILL.
+func (s *supervisor) describeKilled() string {
+	if !s.stopping || Now() < s.firstKill() || len(s.survivors) == 0 {
+		return ""
+	}
+	return s.describe(s.survivors)
+}

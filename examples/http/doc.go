@@ -1,13 +1,22 @@
 // Package http has clients of the HTTP API for Python, Node.js and curl. [docs/guides/http.md] explains them.
 //
 // The clients are raftlock.py and raftlock.mjs, and the programs counter.py and counter.mjs use them. Both
-// clients move on from a member that hangs after about a second. A waiter repeats its request every 5 s. In
-// Python, begin with `from raftlock import Client`, and `locks = Client(["http://127.0.0.1:7301"])`. locks.lock
+// clients move on from a member that hangs after about a second. In Python, begin with
+// `from raftlock import Client`, and `locks = Client(["http://127.0.0.1:7301"])`. locks.lock
 // waits up to 60 s, and then raises LockError.
+//
+// Each waiter has a connection, and in Python a thread. It repeats its request every 5 s, in case that
+// connection is dead, and keeps its place. If a process has more than ten waiters, only about ten of them
+// do so each time. The waiters of a Client share their checks of a member, whose time limits grow with
+// their number: a thousand leave a member that hangs after about 15 s. A wait without a limit queues
+// again every 24 h, or after the cluster's MaxWait.
 //
 // With asyncio, write `async with locks.lock(...) as held`, which waits in a thread of its own. A lost lock
 // does not cancel your task, so call held.check() between steps. If a task is cancelled while it waits, its
-// request stays in the queue, and releases the lock as soon as it is granted.
+// wait is cancelled too.
+//
+// A cancelled request stays in the queue for up to 2 s. A grant that crosses the cancellation is released.
+// Python's cancel ends only the wait.
 //
 // Node's clock, and Python's outside Linux, may stop while the machine is suspended. Only the token protects
 // you then.

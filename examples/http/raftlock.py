@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import io
 import json
 import logging
+import math
+import mmap
+import os
+import random
 import socket
 import ssl
 import sys
@@ -15,7 +20,7 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar, cast
@@ -25,8 +30,11 @@ ATTEMPT = 5.0  # seconds until a request is sent again; a wait keeps its place
 PROBE = 2.0  # seconds in which a member must show that it still serves
 OUTAGE = 10.0  # seconds for which an acquire is retried beyond its wait
 SILENT = 1.0  # seconds in which a member must react at all, if there are others
+ROUND = 86_400.0  # seconds that a cluster lets a request wait by default
+RESENDS = 10  # how many waiters of this process send again in each ATTEMPT
 
 _T = TypeVar("_T")
+_waiters: set[object] = set()  # in this process
 
 
 class LockError(Exception):
@@ -41,6 +49,17 @@ class LockLost(LockError):
     """Somebody else may hold the lock by now."""
 
 
+class Cancelled(LockError):
+    """The wait for a lock was cancelled."""
+
+    def __init__(self) -> None:
+        super().__init__("the wait was cancelled")
+
+
+class _BadTLS(LockError):
+    """A failure that no retry repairs."""
+
+
 class _StillWaiting(Exception):
     """The member serves, but has not granted the lock yet."""
 
@@ -51,26 +70,81 @@ def _now() -> float:
     return time.monotonic()
 
 
-class Held:
-    """A grant. Send token with each write, and stop when lost is set."""
+class _Event(threading.Event):
+    """An event that also works in a forked child, which has no thread to set it."""
 
-    def __init__(self, token: int, deadline: float) -> None:
+    def __init__(self, in_child: Callable[[], bool]) -> None:
+        super().__init__()
+        self._pid, self._in_child = os.getpid(), in_child
+
+    def is_set(self) -> bool:
+        return super().is_set() or (os.getpid() != self._pid and self._in_child())
+
+    def wait(self, timeout: float | None = None) -> bool:
+        if os.getpid() == self._pid:
+            return super().wait(timeout)
+        end = math.inf if timeout is None else _now() + timeout
+        while not self.is_set() and (left := end - _now()) > 0:
+            time.sleep(min(left, 0.05))
+        return self.is_set()
+
+
+class Held:
+    """A grant. Send token with each write, and stop when lost is set.
+
+    floor is the oldest token that was valid at the grant. It is below token only if
+    the lock is shared. ended is set at a loss and at the release: it is for threads
+    that may outlive the with block.
+
+    A forked child sees its parent's renewals. For the child, the lock is lost when
+    the parent has lost or released it.
+    """
+
+    def __init__(self, token: int, deadline: float, floor: int | None = None) -> None:
         self.token = token
-        self.deadline = deadline
-        self.lost = threading.Event()
+        self.floor = token if floor is None else floor
+        # The deadline, and whether the hold has ended. Forked children share them.
+        self._shared = memoryview(mmap.mmap(-1, 16)).cast("d")
+        self._shared[0] = deadline
+        self._pid = os.getpid()
+        self.lost = _Event(self._is_over)
+        self.ended = _Event(self._is_over)
+
+    @property
+    def deadline(self) -> float:
+        """The end of the last renewal."""
+        return self._shared[0]
 
     def check(self) -> None:
         """Raise LockLost unless the lock is still held."""
-        if self.lost.is_set() or _now() >= self.deadline:
-            self.lost.set()
-            raise LockLost("the lock is lost")
+        if self.lost.is_set() or self._is_over():
+            self._end(lost=True)
+            how = "is lost" if self.lost.is_set() else "was released"
+            raise LockLost(f"the lock {how}")
+
+    def _is_over(self) -> bool:
+        return bool(self._shared[1]) or _now() >= self.deadline
+
+    def _extend(self, deadline: float) -> None:
+        self.check()
+        self._shared[0] = deadline
+
+    def _end(self, lost: bool) -> None:
+        if os.getpid() == self._pid:
+            if lost and not self._shared[1]:
+                self.lost.set()
+            self._shared[1] = 1
+            self.ended.set()
 
 
 class Lock:
     """The result of Client.lock. Use it once, in a with or async with statement."""
 
-    def __init__(self, hold: AbstractContextManager[Held]) -> None:
+    def __init__(
+        self, hold: AbstractContextManager[Held], abandon: Callable[[], None]
+    ) -> None:
         self._hold = hold
+        self._abandon = abandon
 
     def __call__(self, function: _T) -> _T:
         """Decorate a synchronous function, so that each call holds the lock."""
@@ -98,6 +172,7 @@ class Lock:
         try:
             return await asyncio.wrap_future(entered)
         except asyncio.CancelledError:
+            self._abandon()
             entered.add_done_callback(self._release_unused)
             raise
 
@@ -166,157 +241,297 @@ class Client:
     def __init__(
         self, urls: Sequence[str], tls: TLSFiles | ssl.SSLContext | None = None
     ) -> None:
-        self._urls = [urlsplit(url.rstrip("/")) for url in urls]
-        self._tls = tls
+        self._members = [_Member(url, tls) for url in urls]
         self._member = 0
 
     def lock(
         self,
         name: str,
         ttl: float | None = None,
-        wait: float = 60,
+        wait: float | None = 60,
         metadata: Mapping[str, str] | None = None,
+        *,
+        shared: bool = False,
+        permits: int = 1,
+        limit: int = 1,
+        priority: int = 0,
+        cancel: threading.Event | None = None,
     ) -> Lock:
         """Hold a lock during a with or async with block. Times are in seconds.
 
-        The default ttl is 30, or the cluster's DefaultTTL if that is lower.
+        The default ttl is 30, or the cluster's DefaultTTL if that is lower. A wait of
+        None has no limit, and outlasts any outage. If cancel is set, the wait raises
+        Cancelled. shared takes a read lock. permits takes that many of limit permits.
         """
-        return Lock(self._hold(name, ttl, wait, metadata))
+        if wait is not None and not wait >= 0:
+            raise ValueError("wait must be at least 0, or None for no limit")
+        ask = {
+            "lock": name,
+            "metadata": dict(metadata or {}),
+            "shared": shared,
+            "permits": permits,
+            "limit": limit,
+            "priority": priority,
+        }
+        if ttl is not None:
+            ask["ttl"] = f"{ttl:f}s"
+        abandoned = threading.Event()
+
+        def cancelled() -> bool:
+            return abandoned.is_set() or (cancel is not None and cancel.is_set())
+
+        hold = self._hold(ask, math.inf if wait is None else wait, cancelled)
+        return Lock(hold, abandoned.set)
 
     @contextmanager
     def _hold(
-        self,
-        name: str,
-        ttl: float | None,
-        wait: float,
-        metadata: Mapping[str, str] | None,
+        self, ask: dict[str, Any], wait: float, cancelled: Callable[[], bool]
     ) -> Iterator[Held]:
-        ask = {"lock": name, "metadata": dict(metadata or {})}
-        if ttl is not None:
-            ask["ttl"] = f"{ttl:f}s"
-        if wait != 0:
-            ask["wait"] = f"{wait:f}s"
-        grant, deadline = self._call("acquire", ask, _now() + wait + OUTAGE, ATTEMPT)
-        lease, done = {"lease": grant["lease"]}, threading.Event()
-        ttl = ttl or float(grant.get("ttl_ms", 30_000)) / 1000
+        owner = os.getpid()
+        held, lease, ttl = self._acquire(ask, wait, cancelled)
         try:
-            if deadline - _now() < ttl / 2:  # a retry may find an old grant
-                _, deadline = self._call("renew", lease, _now() + ttl, ttl / 5)
-            held = Held(int(grant["token"]), deadline)
-            held.check()
-            args = (held, lease, ttl, done)
+            args = (held, lease, ttl)
             threading.Thread(target=self._renew, args=args, daemon=True).start()
-            threading.Thread(target=_watch, args=(held, done), daemon=True).start()
+            threading.Thread(target=_watch, args=(held,), daemon=True).start()
             yield held
             held.check()
         finally:
-            done.set()
-            with suppress(LockError):  # then the TTL frees the lock
-                self._call("release", lease, _now() + min(ttl, OUTAGE), ttl / 5)
+            if os.getpid() == owner:  # a forked child leaves the block, too
+                held._end(lost=False)
+                self._release(lease, ttl)
 
-    def _renew(
-        self, held: Held, lease: dict[str, str], ttl: float, done: threading.Event
-    ) -> None:
+    def _acquire(
+        self, ask: dict[str, Any], wait: float, cancelled: Callable[[], bool]
+    ) -> tuple[Held, dict[str, str], float]:
+        """Queue until there is a grant. Return it, its lease and its TTL."""
+        end, longest, me = _now() + wait, ROUND, object()
+        _waiters.add(me)
         try:
-            while not done.wait((held.deadline - _now()) / 3):
-                _, deadline = self._call("renew", lease, held.deadline, ttl / 5)
-                held.check()
-                held.deadline = deadline
+            while True:
+                left = max(end - _now(), 0.001) if wait else 0
+                try:
+                    return self._queue(ask, min(left, longest), cancelled)
+                except (Cancelled, _BadTLS):
+                    raise
+                except LockError as error:
+                    goes_on = {
+                        0: True,
+                        400: "wait_timeout" in str(error) and longest > SILENT,
+                        409: left > longest,
+                        410: True,
+                        429: end == math.inf,
+                    }
+                    if _now() >= end or not goes_on.get(error.status):
+                        raise
+                    if error.status == 400:  # the cluster allows only a shorter wait
+                        longest = min(left, longest) / 2
+                    else:
+                        _pause(20 if error.status == 429 else 0)
+        finally:
+            _waiters.discard(me)
+
+    def _queue(
+        self, ask: dict[str, Any], wait: float, cancelled: Callable[[], bool]
+    ) -> tuple[Held, dict[str, str], float]:
+        """Queue once."""
+        body = {**ask, "wait": f"{wait:f}s"} if wait else ask
+        until = _now() + wait + OUTAGE
+        grant, deadline = self._call("acquire", body, until, ATTEMPT, cancelled)
+        lease, ttl = {"lease": grant["lease"]}, grant.get("ttl_ms", 30_000) / 1000
+        try:
+            # A long wait leaves little time, and a retry may find an old grant.
+            if deadline - _now() < ttl / 2:
+                _, deadline = self._call("renew", lease, _now() + ttl, ttl / 5)
+            if cancelled():
+                raise Cancelled
+            token = int(grant["token"])
+            held = Held(token, deadline, int(grant.get("floor", token)))
+            held.check()
+        except BaseException:
+            self._release(lease, ttl)
+            raise
+        return held, lease, ttl
+
+    def _renew(self, held: Held, lease: dict[str, str], ttl: float) -> None:
+        try:
+            while not held.ended.wait((held.deadline - _now()) / 3):
+                held._extend(self._call("renew", lease, held.deadline, ttl / 5)[1])
         except LockError:
-            held.lost.set()
+            held._end(lost=True)
+
+    def _release(self, lease: dict[str, str], ttl: float) -> None:
+        with suppress(LockError):  # then the TTL frees the lock
+            self._call("release", lease, _now() + min(ttl, OUTAGE), ttl / 5)
 
     def _call(
-        self, verb: str, body: dict[str, Any], until: float, timeout: float
+        self,
+        verb: str,
+        body: dict[str, Any],
+        until: float,
+        timeout: float,
+        cancelled: Callable[[], bool] = lambda: False,
     ) -> tuple[Any, float]:
         """Ask until a member answers. Return that, and the end of its validity."""
-        key, member, why = str(uuid.uuid4()), self._member, "no time was left"
+        key, index, why = str(uuid.uuid4()), self._member, "no time was left"
         bad_tls: set[int] = set()
-        patience = SILENT if len(self._urls) > 1 else ATTEMPT
-        while (sent := _now()) < until:
+        patience, failures = SILENT if len(self._members) > 1 else ATTEMPT, 0
+        while (sent := _now()) < until and not cancelled():
+            member, limit = self._members[index], min(timeout, ATTEMPT, until - sent)
             try:
-                limit = min(timeout, ATTEMPT, until - sent)
-                status, answer = self._post(member, verb, body, key, limit, patience)
+                attempt = _Attempt(member, limit, patience, until, cancelled)
+                status, answer = attempt.post(verb, body, key)
             except _StillWaiting:
                 why, step = "the request was still waiting", 0
             except (OSError, HTTPException, ValueError) as error:
-                why, step = f"{self._urls[member].netloc}: {error}", 1
+                why, step = f"{member.url.netloc}: {error}", 1
                 if isinstance(error, socket.timeout):  # the network may just be slow
                     patience = min(2 * patience, ATTEMPT)
                 if advice := _tls_advice(error):
                     why = f"TLS failed with {why}: {advice}"
-                    bad_tls.add(member)
-                if verb == "acquire" and len(bad_tls) == len(self._urls):
-                    raise LockError(why) from error
+                    bad_tls.add(index)
+                if verb == "acquire" and len(bad_tls) == len(self._members):
+                    raise _BadTLS(why) from error
             else:
                 why, step = answer.get("detail", ""), 1
+                if status != 200 and cancelled():
+                    break
                 if status < 500 and (verb == "acquire" or status not in (421, 429)):
-                    self._member = member
+                    self._member = index
                     if status != 200:
                         raise LockError(why, status)
                     return answer, sent + answer.get("valid_for_ms", 0) / 1000
-            member = (member + step) % len(self._urls)
-            time.sleep(0.05)
+            index, failures = (index + step) % len(self._members), (failures + 1) * step
+            _pause(failures + len(_waiters) / 50 if step and verb == "acquire" else 0)
             if "wait" in body:  # a waiter that has lost its place must not start anew
                 body["wait"] = f"{max(until - OUTAGE - _now(), 0.001):f}s"
-        raise LockError(f"{verb} got no answer: {why}")
+        raise Cancelled() if cancelled() else LockError(f"{verb} got no answer: {why}")
 
-    def _post(
+
+def _pause(spread: float) -> None:
+    """Sleep before a retry, for less than the 2 s in which a waiter's place is kept."""
+    time.sleep(0.05 * (1 + random.random() * min(spread, 20)))
+
+
+def _stretch(seconds: float) -> float:
+    """Lengthen a time limit while many waiters keep this process and members busy."""
+    return seconds * (1 + len(_waiters) / 250)
+
+
+class _Member:
+    """One address of the API."""
+
+    def __init__(self, url: str, tls: TLSFiles | ssl.SSLContext | None) -> None:
+        self.url = urlsplit(url.rstrip("/"))
+        self._tls = tls
+        self._checks: dict[str, tuple[int | None, float]] = {}
+
+    def connection(self, timeout: float) -> HTTPConnection:
+        if self.url.scheme == "https":
+            tls = self._tls.context() if isinstance(self._tls, TLSFiles) else self._tls
+            return HTTPSConnection(self.url.netloc, timeout=timeout, context=tls)
+        return HTTPConnection(self.url.netloc, timeout=timeout)
+
+    def check(self, path: str, query: str, timeout: float) -> int | None:
+        """Return the status of a GET, or 0 without an answer.
+
+        All attempts share one request for a path, and its result. While another
+        thread makes it, this returns None. A mutex could be copied by a fork.
+        """
+        status, expires = self._checks.get(path, (None, 0))
+        if _now() >= expires:
+            status, timeout = 0, _stretch(timeout)
+            self._checks[path] = None, _now() + timeout
+            conn = self.connection(timeout)
+            with closing(conn), suppress(OSError, HTTPException):
+                conn.request("GET", self.url.path + path + query)
+                status = conn.getresponse().status
+            self._checks[path] = status, _now() + SILENT
+        return status
+
+
+class _Attempt(io.RawIOBase):
+    """One request. Its response reads from it, so that a long wait can be watched."""
+
+    def __init__(
         self,
-        member: int,
-        verb: str,
-        body: dict[str, Any],
-        key: str,
+        member: _Member,
         timeout: float,
         patience: float,
-    ) -> tuple[int, Any]:
-        path = f"{self._urls[member].path}/v1/{verb}"
+        until: float,
+        cancelled: Callable[[], bool],
+    ) -> None:
+        """patience is for a sign of life, and until is the end of a wait."""
+        super().__init__()
+        self._member, self._until, self._cancelled = member, until, cancelled
+        self._patience, self._due = patience, _now() + timeout
+        self._conn = member.connection(min(timeout, _stretch(patience)))
+        # With TLS, the handshake is a sign of life.
+        self._alive = patience >= timeout or isinstance(self._conn, HTTPSConnection)
+        self._awaited: str | None = None  # the lock, while the request may wait on
+        self._hung_up = False
+
+    def post(self, verb: str, body: dict[str, Any], key: str) -> tuple[int, Any]:
         headers = {
             "Content-Type": "application/json",
             "Idempotency-Key": key,
             "Raftlock-Fit-TTL": "1",
         }
-        with closing(self._connection(member, min(timeout, patience))) as conn:
+        self._awaited = body["lock"] if "wait" in body else None
+        with closing(self._conn) as conn:
             conn.connect()
-            conn.sock.settimeout(timeout)
+            conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             # If the member has refused the certificate, only the read says so.
             with suppress(ConnectionError, ssl.SSLEOFError):
+                path = f"{self._member.url.path}/v1/{verb}"
                 conn.request("POST", path, json.dumps(body), headers)
-            if patience < timeout and not isinstance(conn, HTTPSConnection):
-                self._check_alive(member, conn.sock, patience)
-                conn.sock.settimeout(timeout)
+            with HTTPResponse(cast("socket.socket", self)) as response:
+                response.begin()
+                return response.status, json.load(response)
+
+    def makefile(self, _mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        while True:
+            step = SILENT / 4  # also if it is due: the answer may have come meanwhile
+            if (left := self._due - _now()) > 0 or self._awaited is None:
+                step = min(step, max(left, 0.001))
+            self._conn.sock.settimeout(step)
             try:
-                response = conn.getresponse()
+                count: int = self._conn.sock.recv_into(buffer)
             except socket.timeout:  # noqa: UP041 (no TimeoutError before Python 3.10)
-                if "wait" in body and self._serves(member, body["lock"]):
-                    raise _StillWaiting from None
-                raise
-            return response.status, json.load(response)
+                if not self._goes_on():
+                    raise
+            else:
+                self._alive, self._awaited = True, None
+                self._due = max(self._due, _now() + step)
+                return count
 
-    def _check_alive(self, member: int, sock: socket.socket, patience: float) -> None:
-        """Raise if the member hangs. With TLS, the handshake shows that."""
-        sock.settimeout(patience / 4)
-        with suppress(socket.timeout):
-            sock.recv(1, socket.MSG_PEEK)
-            return
-        with closing(self._connection(member, patience)) as conn:
-            conn.request("GET", f"{self._urls[member].path}/v1/")
-            conn.getresponse().read()  # a 404, which needs no quorum
-
-    def _serves(self, member: int, lock: str) -> bool:
-        path = f"{self._urls[member].path}/v1/locks?lock={quote(lock)}"
-        with closing(self._connection(member, PROBE)) as conn:
-            try:
-                conn.request("GET", path)
-                return conn.getresponse().status < 500
-            except (OSError, HTTPException):
+    def _goes_on(self) -> bool:
+        """Decide whether to keep waiting for the response."""
+        if self._cancelled() and not self._hung_up:
+            # The member ends the wait. A grant that is on its way still arrives,
+            # so that it can be released. SSLSocket's own method would end TLS.
+            socket.socket.shutdown(self._conn.sock, socket.SHUT_WR)
+            self._hung_up = self._alive = True
+            self._awaited, self._due = None, _now() + SILENT
+        if not self._alive:  # the answer is a 404, which needs no quorum
+            if (status := self._member.check("/v1/", "", self._patience)) == 0:
                 return False
-
-    def _connection(self, member: int, timeout: float) -> HTTPConnection:
-        url = self._urls[member]
-        if url.scheme == "https":
-            tls = self._tls.context() if isinstance(self._tls, TLSFiles) else self._tls
-            return HTTPSConnection(url.netloc, timeout=timeout, context=tls)
-        return HTTPConnection(url.netloc, timeout=timeout)
+            self._alive = status is not None
+        if _now() < self._due or self._awaited is None:
+            return _now() < self._due
+        status = self._member.check("/v1/locks", f"?lock={quote(self._awaited)}", PROBE)
+        if status is None or not 0 < status < 500:
+            return status is None
+        # If all waiters sent again, a thousand would be too busy to take their grants.
+        if _now() >= self._until or random.random() * len(_waiters) < RESENDS:
+            raise _StillWaiting
+        self._due = min(_now() + ATTEMPT, self._until)
+        return True
 
 
 def _tls_advice(error: Exception) -> str:
@@ -330,9 +545,8 @@ def _tls_advice(error: Exception) -> str:
     return ""
 
 
-def _watch(held: Held, done: threading.Event) -> None:
+def _watch(held: Held) -> None:
     """Set lost at the deadline, even if a renewal hangs."""
     with suppress(LockLost):
-        while not done.wait(min(held.deadline - _now(), 1)):
+        while not held.ended.wait(min(held.deadline - _now(), 1)):
             held.check()
-    held.lost.set()

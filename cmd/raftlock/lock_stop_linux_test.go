@@ -252,3 +252,14 @@ func TestHangupReachesTheChildrenOfAWorker(t *testing.T) {
 	touch(t, filepath.Join(p.Dir, "go"))
 	w.end()
 }
+
+func TestRecipeOfATrapPassesSIGTERMOn(t *testing.T) {
+	t.Parallel()
+	recipe := strings.Replace(shellBlocks(t, "../../docs/reference/command.md")[0], "./tool", "sh tool", 1)
+	w := newFleet(t, 1, nil).stopping(t, "lock", recipe)
+	w.awaits("heard", "15")
+	touch(t, filepath.Join(w.Dir, "go"))
+	if code := w.end(); code != 143 || !w.has("saved") || w.read("log") != "" {
+		t.Errorf("exit code %d: %s", code, w.read("log"))
+	}
+}

@@ -52,6 +52,7 @@ var claims = []claim{
 	{page: "docs/guides/remote.md", section: "Issue a certificate", file: "cmd/raftlock/doc_remote_linux_test.go", test: "TestRemotePageIssuesWhatTheManifestMounts"},
 	{page: "docs/guides/locks.md", source: "examples/recipes/recipes.go", file: "examples/recipes/recipes_test.go", test: "TestReserveInterruptsNoWorkInABacklog"},
 	{page: "docs/guides/jobs.md", file: "cmd/raftlock/doc_linux_test.go", test: "TestShellRecipes"},
+	{page: "docs/reference/command.md", section: "Signals", file: "cmd/raftlock/lock_stop_linux_test.go", test: "TestRecipeOfATrapPassesSIGTERMOn"},
 	{page: "docs/guides/fencing.md", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},
 	{page: "docs/guides/remote.md", language: "nginx", file: "examples/remote/nginx_test.go", test: "TestProgramBehindNginx"},
 	{page: "docs/guides/databases.md", source: "tests/stores/guide_test.go", test: "TestProgramsOfTheStoresGuide"},

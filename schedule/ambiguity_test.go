@@ -52,3 +52,16 @@ func TestBothDaysMustExist(t *testing.T) {
 		}
 	}
 }
+
+func TestPlusStandsOnlyBeforeTheDayOfWeek(t *testing.T) {
+	for _, text := range []string{"0 8 +1-7 * MON", "0 8 1-7 * MON,+TUE", "+0 8 * * *", "0 */+2 * * *", "0 8 1-7 * ++MON", "0 8 1 * MON+", "0 8 * * 1#+2"} {
+		if _, err := Next(text, epoch, 1); !errors.Is(err, client.ErrInvalidArgument) || !strings.Contains(err.Error(), "start of the day of week") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+	for _, text := range []string{"0 8 1-7 * +MON,TUE", "CRON_TZ=Etc/GMT+5 0 8 * * *"} {
+		if _, err := Next(text, epoch, 1); err != nil {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+}

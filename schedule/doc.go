@@ -47,6 +47,7 @@
 //	0 8 * * 1/2            a step that reaches day 7, which robfig/cron lacks; write MON,WED,FRI, and SUN if you mean it
 //	0 8 */2 * MON          */ in one of two restricted day fields, where Debian's cron needs both to match;
 //	                       write +MON for that, or 1-31/2 for days that match either
+//	0 8 +1-7 * MON         a + anywhere but at the start of the day of week
 //
 // See also [WithLocation] and [Warnings].
 //

@@ -102,6 +102,9 @@ func parseExpression(text string, location *time.Location, seconds bool) (*expre
 	if err != nil {
 		return nil, err
 	}
+	if hasStrayPlus(words) {
+		return nil, errors.New(`"+" may stand only at the start of the day of week, where it selects days that match both day fields, as in "0 8 1-7 * +MON,TUE"`)
+	}
 	parser := cron.MustNewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor | cron.DowOrDom | cron.Extended).WithMaxSearchYears(searchYears)
 	var plain []string
 	plain, e.warnings = translate(words)
@@ -127,6 +130,19 @@ func parseExpression(text string, location *time.Location, seconds bool) (*expre
 
 // rangeFromAny finds a slip such as *-30 for */30. The parser ignores what follows the dash.
 var rangeFromAny = regexp.MustCompile(`[*?]-`)
+
+// hasStrayPlus finds a mark that the parser would ignore, or take for a sign.
+func hasStrayPlus(words []string) bool {
+	for place, word := range words {
+		if place == dayOfWeek {
+			word = strings.TrimPrefix(word, bothDays)
+		}
+		if strings.Contains(word, bothDays) {
+			return true
+		}
+	}
+	return false
+}
 
 // isEmptyList finds a field that the parser accepts, and that matches no time.
 func isEmptyList(field string) bool { return strings.Trim(field, ","+bothDays) == "" }

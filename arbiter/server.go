@@ -11,11 +11,10 @@ import (
 func checkServer(ctx context.Context, conn *connection, dialect fence.Dialect) error {
 	switch dialect {
 	case fence.PostgreSQL:
-		var version string
-		if err := conn.QueryRowContext(ctx, dbsupport.PostgresQuery).Scan(&version); err != nil {
-			return err
-		}
-		return dbsupport.CheckPostgres(version)
+		return dbsupport.CheckPostgres(func(query string) (text string, err error) {
+			err = conn.QueryRowContext(ctx, query).Scan(&text)
+			return text, err
+		})
 	case fence.MySQL:
 		rows, err := conn.QueryContext(ctx, `SHOW SESSION VARIABLES WHERE Variable_name IN (`+dbsupport.MySQLVariables+`)`)
 		if err != nil {

@@ -18,11 +18,10 @@ func (d *DB) checkPostgresServer(queryRow func(query string) scanner) error {
 	if d.dialect != PostgreSQL || d.isSupported.Load() {
 		return nil
 	}
-	var version string
-	if err := queryRow(dbsupport.PostgresQuery).Scan(&version); err != nil {
-		return err
-	}
-	err := dbsupport.CheckPostgres(version)
+	err := dbsupport.CheckPostgres(func(query string) (text string, err error) {
+		err = queryRow(query).Scan(&text)
+		return text, err
+	})
 	d.isSupported.Store(err == nil)
 	return err
 }

@@ -18,9 +18,6 @@ var ErrSeveralPrimaries = fmt.Errorf("%w: MySQL Group Replication with several p
 	" switch the group to single-primary mode, and connect to its primary", ErrUnsupported)
 
 const (
-	// PostgresQuery returns the argument of [CheckPostgres].
-	PostgresQuery = `SELECT version() || COALESCE((SELECT ' with the extension bdr' FROM pg_catalog.pg_extension WHERE extname = 'bdr'), '')`
-
 	// MySQLVariables is the list, in SQL, of the variables that [CheckMySQL] needs.
 	MySQLVariables = `'version', '` + tidbVariable + `', '` + SinglePrimary + `', '` + groupName + `'`
 	// SinglePrimary is a variable that MySQL has if the plugin for Group Replication is loaded.
@@ -32,27 +29,14 @@ const (
 	tidbVariable = "tidb_enable_noop_functions" // TiDB's version can be configured
 )
 
-// CheckPostgres returns an error that names the product, if that is not supported.
-func CheckPostgres(version string) error {
-	switch {
-	case strings.Contains(version, "-YB-"):
-		return refuse("YugabyteDB")
-	case strings.Contains(version, "CockroachDB"):
-		return refuse("CockroachDB")
-	case strings.HasSuffix(version, "extension bdr"):
-		return refuse("PostgreSQL with bidirectional replication (BDR)")
-	}
-	return nil
-}
-
-// CheckMySQL is [CheckPostgres] for the result of SHOW VARIABLES.
+// CheckMySQL returns an error that names the product, if that is not supported. It takes the result of SHOW VARIABLES.
 func CheckMySQL(variables map[string]string) error {
-	version := variables["version"]
+	version := strings.ToLower(variables["version"])
 	_, hasTiDBVariable := variables[tidbVariable]
 	switch {
-	case hasTiDBVariable || strings.Contains(version, "TiDB"):
+	case hasTiDBVariable || strings.Contains(version, "tidb"):
 		return refuse("TiDB")
-	case strings.Contains(version, "Vitess"):
+	case strings.Contains(version, "vitess"):
 		return refuse("Vitess")
 	case strings.Contains(version, "-ndb-") || strings.Contains(version, "-cluster"):
 		return refuse("MySQL NDB Cluster")

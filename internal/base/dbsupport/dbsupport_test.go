@@ -27,6 +27,7 @@ func TestCheckMySQL(t *testing.T) {
 		{map[string]string{"version": "8.0.11-TiDB-v8.5.0"}, "TiDB"},
 		{map[string]string{"version": "8.0.33", tidbVariable: "OFF"}, "TiDB"},
 		{map[string]string{"version": "8.0.40-Vitess"}, "Vitess"},
+		{map[string]string{"version": "5.7.9-vitess-12.0.0"}, "Vitess"},
 		{map[string]string{"version": "8.4.3-cluster"}, "NDB"},
 	} {
 		wantRefusal(t, c.variables, CheckMySQL(c.variables), c.product)
@@ -38,8 +39,8 @@ func TestCheckPostgres(t *testing.T) {
 		"PostgreSQL 15.14 (Debian 15.14-0+deb12u1)": "",
 		"PostgreSQL 15.12-YB-2025.1.0.0-b0":         "YugabyteDB",
 		"CockroachDB CCL v25.2.0":                   "CockroachDB",
-		"PostgreSQL 17.2 with the extension bdr":    "BDR",
 	} {
-		wantRefusal(t, version, CheckPostgres(version), product)
+		answers := map[string]string{versionQuery: version} // the module tests/stores has the extensions
+		wantRefusal(t, version, CheckPostgres(func(query string) (string, error) { return answers[query], nil }), product)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
@@ -24,11 +23,10 @@ const leaderRenewals = 5
 // A wrapper may hide the terms, and a client over the network learns the TTL only from its first answer. So each
 // call also asks the client that it reaches, and starts over if that knows better.
 type leadTerms struct {
-	client   RaftLockClient
-	ownTTL   bool          // the user has given WithTTL
-	ownID    bool          // likewise WithClientID
-	fallback time.Duration // of WithDefaultTTL, or 0
-	applied  callctx.LeaderTerms
+	client  RaftLockClient
+	ownTTL  bool // the user has given WithTTL
+	ownID   bool // likewise WithClientID
+	applied callctx.LeaderTerms
 
 	heard atomic.Pointer[callctx.LeaderTerms]
 }
@@ -38,7 +36,7 @@ func newLeadTerms(c RaftLockClient, opts []HoldOption) *leadTerms {
 	for _, opt := range opts {
 		opt(&given)
 	}
-	t := &leadTerms{client: c, ownTTL: given.ttl != 0, ownID: given.req.ClientID != "", fallback: given.req.TTL}
+	t := &leadTerms{client: c, ownTTL: given.ttl != 0, ownID: given.req.ClientID != ""}
 	t.applied = t.relevant(clientenv.LeaderTerms(c))
 	t.heard.Store(new(t.applied))
 	return t
@@ -46,7 +44,7 @@ func newLeadTerms(c RaftLockClient, opts []HoldOption) *leadTerms {
 
 // relevant leaves out what the user has set.
 func (t *leadTerms) relevant(terms callctx.LeaderTerms) callctx.LeaderTerms {
-	terms.TTL, terms.IsRaised = cmp.Or(terms.TTLOr(t.fallback), callctx.DefaultLeaderTTL), false
+	terms.TTL = cmp.Or(terms.TTL, callctx.DefaultLeaderTTL)
 	if t.ownTTL {
 		terms.TTL = 0
 	}
@@ -72,7 +70,7 @@ func (t *leadTerms) apply(ctx context.Context, o *holdOptions) (_ context.Contex
 	}
 	t.applied = terms
 	ctx, cancel = context.WithCancel(ctx)
-	return ctx, &callctx.Leader{HasDefaultTTL: !t.ownTTL, Fallback: t.fallback, OnTerms: func(told callctx.LeaderTerms) {
+	return ctx, &callctx.Leader{HasDefaultTTL: !t.ownTTL, OnTerms: func(told callctx.LeaderTerms) {
 		// A wrapper may take turns among clients. So a call that follows a change goes on in any case.
 		if told = t.relevant(told); told != terms && !followsChange {
 			t.heard.Store(&told)
@@ -91,7 +89,7 @@ func (l *holder) asLeader(leader *callctx.Leader, o offer) offer {
 	}
 	l.mu.state.Renewals = leaderRenewals
 	if leader.HasDefaultTTL && l.host != nil {
-		o.ttl = cmp.Or(callctx.LeaderTermsAt(l.host).TTLOr(leader.Fallback), o.ttl)
+		o.ttl = cmp.Or(l.host.LeaderTerms().TTL, o.ttl)
 	}
 	return o
 }

@@ -43,7 +43,8 @@ func TestLeadersTTLFitsItsCluster(t *testing.T) {
 		"the default":          {want: 10 * time.Second},
 		"a high MinTTL":        {limits: raftlock.Limits{MinTTL: 20 * time.Second}, want: 20 * time.Second},
 		"a low MaxTTL":         {limits: raftlock.Limits{MaxTTL: 5 * time.Second, DefaultTTL: 4 * time.Second}, want: 4 * time.Second},
-		"DefaultTTL as it was": {limits: raftlock.Limits{DefaultTTL: 30 * time.Second}, want: 30 * time.Second},
+		"DefaultTTL as it was": {limits: raftlock.Limits{DefaultTTL: 30 * time.Second}, want: 10 * time.Second},
+		"a raised DefaultTTL":  {limits: raftlock.Limits{DefaultTTL: time.Hour}, want: 10 * time.Second},
 		"LeaderTTL":            {limits: raftlock.Limits{DefaultTTL: time.Hour, LeaderTTL: 15 * time.Second}, want: 15 * time.Second},
 		"WithTTL":              {raftlock.Limits{DefaultTTL: time.Hour}, []client.HoldOption{client.WithTTL(7 * time.Second)}, 7 * time.Second},
 	} {

@@ -4,7 +4,7 @@ import "time"
 
 // WithDefaultTTL replaces the default TTL of 30 s, for a library that takes locks for its users. Unlike
 // [WithTTL], which overrides it, it gives way to a lower Limits.DefaultTTL of the cluster.
-// [Lead] keeps Limits.LeaderTTL, unless that only repeats a DefaultTTL above 30 s.
+// [Lead] keeps Limits.LeaderTTL.
 func WithDefaultTTL(ttl time.Duration) HoldOption {
 	return func(o *holdOptions) {
 		if ttl <= 0 {

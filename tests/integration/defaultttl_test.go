@@ -107,7 +107,7 @@ func TestElectionFollowsLeaderTTLButSpreadDoesNot(t *testing.T) {
 				checkTTL(t, c, cl, kind+"-group", spreadItem, 10*time.Second)
 				checkTTL(t, c, cl, kind+"-election", runElection, ttl)
 			}
-		}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{LeaderTTL: ttl}))
+		}, testcluster.WithGRPC(), testcluster.WithLimits(raftlock.Limits{LeaderTTL: ttl, DefaultTTL: max(ttl, 30*time.Second)}))
 	}
 }
 

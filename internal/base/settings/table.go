@@ -103,7 +103,7 @@ func Member() []Setting {
 
 		{Name: "memory", Field: "Memory", Usage: "memory budget, such as 256MiB; sets GOMEMLIMIT and the defaults of the limits"},
 		{Name: "default-ttl", Field: "Limits.DefaultTTL", Usage: "TTL for calls that do not set one, unlike client.Do, which always does; default: 30s"},
-		{Name: "leader-ttl", Field: "Limits.LeaderTTL", Usage: "TTL of client.Lead, unless only --default-ttl is set, which then applies; default: 10s"},
+		{Name: "leader-ttl", Field: "Limits.LeaderTTL", Usage: "TTL of client.Lead and of elections; default: 10s, or a lower --default-ttl"},
 		{Name: "min-ttl", Field: "Limits.MinTTL", Usage: "minimum TTL; default: 100ms"},
 		{Name: "max-ttl", Field: "Limits.MaxTTL", Usage: "maximum TTL; default: 744h"},
 		{Name: "default-wait", Field: "Limits.DefaultWait", Usage: "wait timeout for calls that do not set one; default: 1m"},

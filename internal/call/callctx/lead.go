@@ -34,8 +34,6 @@ const DefaultLeaderTTL = 10 * time.Second
 type LeaderTerms struct {
 	// TTL is the default for a leader. It is 0 while a client over the network has had no answer.
 	TTL time.Duration
-	// IsRaised: TTL only repeats a DefaultTTL that is above the usual one. LeaderTermsAt sets it.
-	IsRaised bool
 	// Life is the ID of a file that proves the end of this process to its successor, or "".
 	// That successor releases the leads whose ClientID contains it.
 	Life string
@@ -48,13 +46,11 @@ type Leader struct {
 	OnTerms func(LeaderTerms)
 	// HasDefaultTTL lets the renewals follow the terms, which a first answer may have changed.
 	HasDefaultTTL bool
-	// Fallback is for LeaderTerms.TTLOr.
-	Fallback time.Duration
 }
 
 // Tell calls OnTerms, unless l or that is nil.
 func (l *Leader) Tell(host Host) {
 	if l != nil && l.OnTerms != nil {
-		l.OnTerms(LeaderTermsAt(host))
+		l.OnTerms(host.LeaderTerms())
 	}
 }

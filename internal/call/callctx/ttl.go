@@ -15,21 +15,6 @@ func FitDefaultTTL(ttl, limit time.Duration) time.Duration {
 // UsualTTL is the default of Limits.DefaultTTL, and the default TTL of client.Hold.
 const UsualTTL = 30 * time.Second
 
-// LeaderTermsAt returns the complete terms of a client.
-func LeaderTermsAt(host Host) LeaderTerms {
-	terms := host.LeaderTerms()
-	terms.IsRaised = terms.TTL > UsualTTL && terms.TTL == host.DefaultTTL()
-	return terms
-}
-
-// TTLOr returns a leader's default TTL. One with a fallback, such as an election, does not follow a raised DefaultTTL.
-func (t LeaderTerms) TTLOr(fallback time.Duration) time.Duration {
-	if t.IsRaised && fallback != 0 {
-		return fallback
-	}
-	return t.TTL
-}
-
 // IsDefaultTTL reports whether nobody has chosen the TTL of an Acquire: neither the user, nor a wrapper.
 func (o Options) IsDefaultTTL(ttl time.Duration) bool { return ttl != 0 && ttl == o.DefaultTTL }
 

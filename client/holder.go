@@ -79,6 +79,7 @@ type holder struct {
 		slept chan struct{}   // one slot, never closed; nil unless sleeps was called
 
 		endDiscard context.CancelFunc // nil unless one is under way
+		setDiscard *discardRequest    // likewise for the set whose first lease this is
 		releasing  bool               // a caller's release is under way
 		released   chan struct{}      // closed after it; nil unless another caller waits
 	}

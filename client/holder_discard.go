@@ -9,8 +9,8 @@ import (
 	"github.com/raftlock/raftlock/internal/call/retry"
 )
 
-// Every release that a holder repeats by itself is repeated here. Package earlyrelease repeats those
-// that a holder has taken for done.
+// Every release that a holder repeats by itself is repeated here, and that of a set in set_discard.go.
+// Package earlyrelease repeats those that a holder has taken for done.
 
 // discardLimit bounds the repeats of a release. A client of another make may never say that it is closed.
 const discardLimit = 24 * time.Hour

@@ -132,7 +132,11 @@ func (s holderSet) releaseWithin(ctx context.Context) error {
 	if len(s) == 1 {
 		return s[0].releaseWithin(ctx)
 	}
-	return s.each(ctx, func(l *holder) error { return l.releaseWithin(ctx) })
+	left, err := s.releaseEach(ctx, (*holder).releaseOnce)
+	if len(left) > 0 {
+		s.discard(ctx, false)
+	}
+	return err
 }
 
 // each makes one call for each lease, many at a time, and returns the first error. The set itself may

@@ -251,6 +251,7 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 			}
 			if err == nil {
 				set.limit(o.maxHold)
+				h.ctx.announce(o.names)
 				return h, nil
 			}
 			o.releaseInTime(ctx, set, begun)

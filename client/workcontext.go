@@ -17,12 +17,13 @@ import (
 // It is used by pointer: comparing two values would panic.
 type workContext struct {
 	context.Context
-	outer   *workContext  // of work under another lock, whose end ends this one; may be nil
-	set     holderSet     // empty under a handle of the program
-	token   int64         // of the set, or of that handle
-	lookOwn func()        // nil unless the work is under a handle
-	whole   *workContext  // of the hold, if this one is of Bind
-	runs    *atomic.Value // of that piece of work; see grantinfo.Grant
+	outer   *workContext   // of work under another lock, whose end ends this one; may be nil
+	set     holderSet      // empty under a handle of the program
+	token   int64          // of the set, or of that handle
+	lookOwn func()         // nil unless the work is under a handle
+	whole   *workContext   // of the hold, if this one is of Bind
+	runs    *atomic.Value  // of that piece of work; see grantinfo.Grant
+	names   *grantinfo.Set // nil unless the hold has several locks; Bind uses that of whole
 	wanted  wish
 	looked  lastLook // of the set; Bind uses that of whole
 }
@@ -63,11 +64,26 @@ func (c *workContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
+// announce lets package fence find the names of a set by its token, also without this context.
+func (c *workContext) announce(names []string) {
+	if len(names) < 2 {
+		return
+	}
+	var testCluster *callctx.Leases
+	if host := c.set[0].host; host != nil {
+		testCluster = host.Leases()
+	}
+	c.names = grantinfo.NewSet(c.token, names, testCluster)
+	c.set.onEnd(c.names.End)
+}
+
 // forFence asks the client that has made the call, so a wrapper hides nothing.
 func (c *workContext) forFence() grantinfo.Grant {
-	grant := grantinfo.Grant{Locks: make([]string, len(c.set)), Runs: cmp.Or(c.runs, &c.set[0].fencedRuns)}
-	for i, l := range c.set {
-		grant.Locks[i] = l.lockID
+	grant := grantinfo.Grant{Runs: cmp.Or(c.runs, &c.set[0].fencedRuns)}
+	if names := cmp.Or(c.whole, c).names; names != nil {
+		grant.Locks = names.Locks
+	} else {
+		grant.Locks = []string{c.set[0].lockID}
 	}
 	if host, ok := c.set[0].host.(callctx.ServiceHost); ok {
 		grant.Service = host.Service()

@@ -36,25 +36,51 @@ type call struct {
 	aside int64      // the due time of the run's row while the work runs
 
 	grant      grantinfo.Grant
+	isWidened  bool   // names has locks of the hold that the caller has not given
 	service    string // of the grant
 	hasNotRead bool   // no statement has looked at the name's service before share
 }
 
-// newCall checks all locks of the token's hold if the caller names one of them. Other names stand for
-// something else, such as a row that a leader writes.
 func (d *DB) newCall(ctx context.Context, name string, token int64, due *time.Time) call {
 	grant := grantinfo.Of(ctx, token)
-	names := sortedSet(append([]string{name}, d.and...))
+	named := sortedSet(append([]string{name}, d.and...))
+	c := call{DB: d, name: name, names: named, token: token, due: due, grant: grant, service: grant.Service}
+	if d.onlyNamed {
+		return c
+	}
+	if locks := locksOfHold(grant, token, named); len(locks) > 0 {
+		c.names = sortedSet(append(locks, named...))
+		c.isWidened = len(c.names) > len(named)
+	}
+	return c
+}
+
+// locksOfHold returns the locks of the token's hold, if that has several, and the caller names one of them. Other
+// names stand for something else, such as a row that a leader writes. named is sorted.
+func locksOfHold(grant grantinfo.Grant, token int64, named []string) (locks []string) {
 	isNamed := func(lock string) bool {
-		_, found := slices.BinarySearch(names, lock)
+		_, found := slices.BinarySearch(named, lock)
 		return found
 	}
-	if len(grant.Locks) > 1 && slices.ContainsFunc(grant.Locks, isNamed) {
-		// No holder can have stored a token under an invalid name.
-		locks := slices.DeleteFunc(slices.Clone(grant.Locks), func(lock string) bool { return !isValidName(lock) })
-		names = sortedSet(append(names, locks...))
+	switch {
+	case !slices.ContainsFunc(grant.Locks, isNamed): // the context is not that of the hold
+		locks = grantinfo.LocksWith(token, named)
+	case len(grant.Locks) > 1:
+		locks = slices.Clone(grant.Locks)
 	}
-	return call{DB: d, name: name, names: names, token: token, due: due, grant: grant, service: grant.Service}
+	// No holder can have stored a token under an invalid name.
+	return slices.DeleteFunc(locks, func(lock string) bool { return !isValidName(lock) })
+}
+
+// explainWait adds a hint to the error of a call that has waited in vain, if names that its caller
+// has not given may be the reason. SQLite has one writer at a time, whatever the names.
+func (c call) explainWait(ctx context.Context, err error) error {
+	hasWaited := errors.Is(ctx.Err(), context.DeadlineExceeded) || isLocked(err) || isLockTimeout(err)
+	if !c.isWidened || !hasWaited || c.dialect == SQLite {
+		return err
+	}
+	return fmt.Errorf("%w; the call checks all %d locks of its hold, so it also waits for an open Check of any of them;"+
+		" to check only the given name, use DB.OnlyNamed", err, len(c.names))
 }
 
 func sortedSet(names []string) []string {
@@ -122,9 +148,9 @@ func (c call) run(ctx context.Context, fn work) (committed bool, err error) {
 	case isRefusal(err):
 		return false, err
 	case err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return false, fmt.Errorf("fence: begin a transaction for %q: %w (an earlier holder's transaction may still be open; see WithIdleTimeout)", c.name, withContext(ctx, err))
+		return false, c.explainWait(ctx, fmt.Errorf("fence: begin a transaction for %q: %w (an earlier holder's transaction may still be open; see WithIdleTimeout)", c.name, withContext(ctx, err)))
 	case err != nil:
-		return false, fmt.Errorf("fence: begin a transaction for %q: %w", c.name, c.explain(ctx, err))
+		return false, c.explainWait(ctx, fmt.Errorf("fence: begin a transaction for %q: %w", c.name, c.explain(ctx, err)))
 	}
 	runs.add(c) // before the commit, for which a parallel call waits
 	defer func() {

@@ -25,6 +25,7 @@ var errOldSnapshot = errors.New("at REPEATABLE READ and SERIALIZABLE, the transa
 //
 // In MySQL and SQLite, Check sets no idle timeout, and all transactions for the name wait for tx.
 // In PostgreSQL, those with the same token wait only until the token has been committed.
+// So if one hold has several transactions open, each for another of its locks, use [DB.OnlyNamed].
 func (d *DB) Check(ctx context.Context, tx *sql.Tx, name string, token int64) (err error) {
 	c := d.newCall(ctx, name, token, nil)
 	if err := c.validateCheck(tx == nil); err != nil {
@@ -83,7 +84,7 @@ type PgxTx[Row any] interface {
 	Commit(ctx context.Context) error
 }
 
-// CheckPgx is [DB.Check] for a pgx.Tx. It is a function because a method cannot have type parameters.
+// CheckPgx is [DB.Check] for a pgx.Tx.
 func CheckPgx[Row interface{ Scan(...any) error }](ctx context.Context, d *DB, tx PgxTx[Row], name string, token int64) (err error) {
 	c := d.newCall(ctx, name, token, nil)
 	if err := c.validateCheck(tx == nil); err != nil {
@@ -135,5 +136,5 @@ func (c call) explainCheck(ctx context.Context, err error) error {
 	if err == nil || isRefusal(err) {
 		return err
 	}
-	return fmt.Errorf("fence: check the token for %q: %w", c.name, explainTables(ctx, err))
+	return c.explainWait(ctx, fmt.Errorf("fence: check the token for %q: %w", c.name, explainTables(ctx, err)))
 }

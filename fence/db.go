@@ -33,8 +33,10 @@ type DB struct {
 	pool    *sql.DB
 	dialect Dialect
 	sql     statements
-	and     []string // further names to check
-	invalid error    // of the arguments of NewDB
+	invalid error // of the arguments of NewDB
+
+	and       []string // further names to check
+	onlyNamed bool     // see OnlyNamed
 
 	waiters        *waiters
 	server         *atomic.Pointer[mysqlServer] // see mysqlServer
@@ -110,7 +112,7 @@ func (d *DB) readTables(ctx context.Context) error {
 }
 
 // And returns a DB whose transactions also check their token for the given names. The locks of
-// client.And need it only if the context is not their holder's. [DB.Once] stores the due time only
+// client.And need it only if another process holds them. [DB.Once] stores the due time only
 // under the name that is passed to it.
 func (d *DB) And(names ...string) *DB {
 	wider := *d
@@ -121,14 +123,29 @@ func (d *DB) And(names ...string) *DB {
 	return &wider
 }
 
+// OnlyNamed returns a DB whose transactions check only the name that they are given, and those of [DB.And],
+// instead of all locks of the token's hold. Use it if each transaction needs only one lock of a set:
+//
+//	err := fenced.OnlyNamed().Tx(ctx, "article/17", token, reindex)
+//
+// Such a transaction writes one token, and does not wait for those of the hold's other names. It must not
+// read or write what the other locks protect, because it can commit after they have got a new holder.
+func (d *DB) OnlyNamed() *DB {
+	narrower := *d
+	narrower.onlyNamed = true
+	return &narrower
+}
+
 // Tx calls fn in a transaction, for the holder of the lock name. Once fn has begun, no transaction
 // with a lower token for that name commits, even if fn only reads or fails. If the database has
 // seen a higher token, Tx returns [ErrStale] without calling fn. [SingleCommit] weakens the
 // first guarantee, for a transaction that does not commit.
 //
 // Pass the holder's context, or one that is derived from it. If the name is in use by a service with
-// another arbiter, Tx then returns [ErrOtherService], and stores nothing. If the name is one of the locks of
-// client.And, Tx checks the token for all of them.
+// another arbiter, Tx then returns [ErrOtherService], and stores nothing.
+//
+// If this process got the token for several locks with client.And, and the name is one of them, Tx checks the
+// token for all of them. That works with any context, also after the hold has ended. See [DB.OnlyNamed].
 //
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
 // or if fn returns an error, which Tx then returns. If the commit gets no answer, the error

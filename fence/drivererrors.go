@@ -29,6 +29,9 @@ func isConflict(err error) bool {
 // isLocked reports whether NOWAIT has found a lock, in MariaDB or MySQL.
 func isLocked(err error) bool { return hasText(err, "Error 1205") || hasText(err, "Error 3572") }
 
+// isLockTimeout reports whether PostgreSQL's lock_timeout or statement_timeout has ended a statement.
+func isLockTimeout(err error) bool { return hasState(err, "55P03") || hasState(err, "57014") }
+
 // isDuplicate reports whether a key exists already in MySQL.
 func isDuplicate(err error) bool { return hasText(err, "Error 1062") }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 // What a cluster checks and ends when its test is over.
@@ -50,6 +51,7 @@ func (c *Cluster) end() {
 		c.crash(i, (*faultyDisk).keep)
 	}
 	c.mu.work.Wait()
+	grantinfo.Forget(&c.leases)
 }
 
 // compare waits until all running members stand at one index, and compares

@@ -17,7 +17,10 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/instance"
 	"github.com/raftlock/raftlock/internal/join/mandate"
@@ -78,6 +81,7 @@ type Deployment struct {
 	servers  *serverSet
 	arbiter  *Arbiter
 	ending   sync.WaitGroup
+	leases   callctx.Leases                         // only names the deployment, for grantinfo
 	serve    func(context.Context, *Instance) error // nil without Serve
 
 	// See deploymentHooks.
@@ -180,6 +184,7 @@ func NewDeployment(tb testing.TB, cfg DeploymentConfig) *Deployment {
 		d.Heal()
 		d.Kill(d.Instances()...)
 		d.ending.Wait()
+		grantinfo.Forget(&d.leases)
 		d.arbiter.late.Wait()
 		if err := d.recorder.check(d.recorder.History()); err != nil {
 			tb.Errorf("testcluster: the cluster violated a guarantee: %v", err)
@@ -230,7 +235,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		Host: host, Address: addr, Zone: zone, Voters: d.cfg.Voters, Grace: d.cfg.VoterGrace, InitPause: d.cfg.InitPause,
 		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
 	}
-	cfg.Node.Hooks.Clock = i.warp.Clock()
+	cfg.Node.Hooks.Clock, cfg.Node.Hooks.Leases = i.warp.Clock(), &d.leases
 	if d.cfg.Arbiter {
 		disk.ephemeral, cfg.Ephemeral, cfg.HasDefaultDirectory = true, true, true
 		cfg.Sign = d.sign

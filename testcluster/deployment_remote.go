@@ -23,7 +23,7 @@ const joinHost = "instances.invalid"
 func (d *Deployment) Dial() client.Client {
 	d.tb.Helper()
 	remote, err := client.Dial(client.Config{
-		Endpoints: []string{joinHost + ":7101"}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(d.connect)}, Stream: client.StreamOn,
+		Endpoints: []string{joinHost + ":7101"}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(d.connect), &d.leases}, Stream: client.StreamOn,
 		Logger: d.journal.logger(),
 	})
 	if err != nil {

@@ -77,6 +77,7 @@ var checks = []struct {
 	{"job that ends early", checkJobThatEndsEarly, false},
 	{"names", checkNames, false},
 	{"names are arguments", checkNamesAreArguments, true},
+	{"only the named locks", checkOnlyNamed, false},
 	{"unsupported server", checkUnsupportedServer, false},
 	{"wrong setup", checkWrongSetup, false},
 	{"create table", checkCreateTable, false},

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -229,4 +230,47 @@ func TestEachUseOfAGrantIsARun(t *testing.T) {
 		must(t, held.Release(t.Context()))
 		s.wantRows("orders", 1)
 	})
+}
+
+func TestTokenFindsAllItsLocksWithAnyContext(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, s *shop, c client.Client) {
+		held, err := client.Hold(t.Context(), c, "a", client.And("b"))
+		must(t, err)
+		token := held.Token()
+		must(t, s.Tx(s.ctx, "a", token, nothing))
+		wantErr(t, s.Tx(s.ctx, "b", token-1, s.never), fence.ErrStale)
+		must(t, held.Release(t.Context()))
+		runtime.GC() // only the token is left
+		must(t, s.Tx(s.ctx, "b", token+1, nothing))
+
+		for _, inTx := range s.fencedWays() {
+			wantErr(t, inTx(s.ctx, "a", token, s.never), fence.ErrStale)
+		}
+		_, err = s.Once(s.ctx, "a", token, time.Now(), s.never)
+		wantErr(t, err, fence.ErrStale)
+		must(t, s.Tx(s.ctx, "a/row", token, nothing))
+		must(t, s.OnlyNamed().Tx(s.ctx, "a", token, nothing))
+		must(t, s.Tx(holding{s.ctx, []string{"a"}}, "a", token, nothing)) // another cluster's single lock
+	})
+}
+
+func checkOnlyNamed(t *testing.T, s *shop) {
+	s.needsServer()
+	held := holding{s.ctx, []string{"a", "b", "c"}}
+	open := func(db *fence.DB, name string, token int64, wait time.Duration) error {
+		tx, err := s.pool.BeginTx(s.ctx, nil)
+		must(t, err)
+		t.Cleanup(func() { _ = tx.Rollback() })
+		ctx, cancel := context.WithTimeout(held, wait)
+		defer cancel()
+		return db.Check(ctx, tx, name, token)
+	}
+	must(t, s.OnlyNamed().Tx(held, "a", 1, nothing))
+	s.wantRows("raftlock_fences WHERE token = 1", 1)
+	must(t, s.OnlyNamed().And("b").Tx(held, "a", 1, nothing))
+	s.wantRows("raftlock_fences WHERE token = 1", 2)
+	must(t, open(s.OnlyNamed(), "a", 2, time.Minute))
+	must(t, open(s.OnlyNamed(), "b", 2, time.Minute))
+	wantText(t, open(s.DB, "c", 2, 100*time.Millisecond), "OnlyNamed")
 }

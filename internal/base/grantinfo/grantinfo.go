@@ -1,5 +1,5 @@
-// Package grantinfo is what the context of work under a lock tells package fence. It is the only package of
-// the module that fence links, so it imports only the standard library.
+// Package grantinfo is what package client tells package fence about a token. It is the only package of
+// the client that fence links, so it imports only the standard library.
 package grantinfo
 
 import (

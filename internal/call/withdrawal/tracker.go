@@ -135,6 +135,25 @@ func (t *Tracker) follow(key Key, next func(), nextHasAsker bool) bool {
 	return true
 }
 
+// TakeOver goes on with a withdrawal that another client of this process could not finish. It leaves the
+// key alone while a call of this client waits for it, or has returned its grant.
+func (t *Tracker) TakeOver(caller context.Context, key Key, asker uint64) {
+	t.mu.Lock()
+	_, isInUse := t.calls[key]
+	isGranted := t.newer.tokens[key] != 0 || t.older.tokens[key] != 0
+	if isInUse || isGranted {
+		t.mu.Unlock()
+		return
+	}
+	if t.calls == nil {
+		t.calls = map[Key]overlap{}
+	}
+	t.calls[key] = overlap{asker: asker}
+	t.withdrawals++
+	t.mu.Unlock()
+	t.Withdraw(caller, key, asker)
+}
+
 // Withdrawals is how many are under way.
 func (t *Tracker) Withdrawals() int {
 	t.mu.Lock()

@@ -45,6 +45,8 @@ type Config struct {
 	Conditions func() client.Conditions
 	// Suspects returns a warning about clients that should perhaps be members, or "". It may be nil.
 	Suspects func() string
+	// PassOn takes over a withdrawal that the member's end has cut short. It must not block, and may be nil.
+	PassOn   func(caller context.Context, key withdrawal.Key, asker uint64)
 	Recorder *observe.Recorder
 	Monitor  *monitor.Monitor
 	Leases   *callctx.Leases // nil outside of testcluster
@@ -73,8 +75,8 @@ type Member struct {
 	survey    *survey // the last one
 }
 
-// withdrawLimit is how long a withdrawal is repeated. After that, a new term or the TTL
-// has ended the call.
+// withdrawLimit bounds the withdrawal of a RequestID that a caller has chosen, because a program might use
+// that again. A hold never does, and its request may be granted from the log after an outage of any length.
 const withdrawLimit = 30 * time.Second
 
 // New prepares a member for clients.
@@ -106,16 +108,27 @@ func (m *Member) CatchUp(ctx context.Context, op string) error {
 }
 
 // withdraw takes cancelled calls back in the background: their wait, or the grant that won the race.
-func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
+func (m *Member) withdraw(caller context.Context, key withdrawal.Key, asker uint64) {
 	cmd := command.Command{Kind: command.Withdraw, Lock: key.Lock, Client: key.Client, Request: key.Request, Asker: asker}
 	valid := replica.CheckInput(&cmd) == nil // otherwise no attempt has reached the log, and this must not
+	limit, isOfHold := withdrawLimit, callctx.OptionsOf(caller).Request.Decides(key)
+	if isOfHold {
+		limit = retry.MaxWait
+	}
 	done := m.gate.Withdrawing()
+	finish := func(answered bool) {
+		done(answered)
+		m.withdrawals.Done(key)
+		sparesRepeats := isOfHold || asker != 0 // the next node may grant one, and cannot tell it from this call
+		if valid && !answered && sparesRepeats && m.life.Ctx.Err() != nil && m.cfg.PassOn != nil {
+			m.cfg.PassOn(caller, key, asker)
+		}
+	}
 	// Beyond the limit, the call ends 2 s later, as if its connection was lost.
 	started := valid && m.withdrawals.Withdrawals() <= m.cfg.Limits.Withdrawals() && m.life.Go("withdraw a call", func() {
-		defer m.withdrawals.Done(key)
 		answered := false
-		defer func() { done(answered) }()
-		retry.Persist(m.life.Clock, m.life.Ctx.Done(), withdrawLimit, m.cfg.Tick, func() bool {
+		defer func() { finish(answered) }()
+		retry.Persist(m.life.Clock, m.life.Ctx.Done(), limit, m.cfg.Tick, func() bool {
 			c := m.loop.NewCall(m.loop.Patience())
 			c.Cmd = cmd
 			f, _ := m.loop.Await(m.life.Ctx, c)
@@ -127,8 +140,7 @@ func (m *Member) withdraw(_ context.Context, key withdrawal.Key, asker uint64) {
 		})
 	})
 	if !started {
-		done(false)
-		m.withdrawals.Done(key)
+		finish(false)
 	}
 }
 

@@ -3,9 +3,12 @@
 package nodehooks
 
 import (
+	"context"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/storage"
@@ -21,6 +24,8 @@ type Hooks struct {
 	AddressOf func(name string) string
 	// Conditions are the instance's part of the node's status.
 	Conditions func() client.Conditions
+	// PassOn is nodebackend.Config.PassOn. The next node may grant a request that it finds in this one's log.
+	PassOn func(caller context.Context, key withdrawal.Key, asker uint64)
 
 	// An instance or embed sets these.
 

@@ -220,6 +220,7 @@ func healthOf(h *pb.HealthStatus) *HealthStatus {
 		CurrentTotalWaiters: h.GetCurrentTotalWaiters(),
 		Uptime:              grpcclient.DurationOf(h.GetUptime()),
 		LastHealthCheckAt:   grpcclient.TimeOf(h.GetLastHealthCheckAt()),
+		PauseLeft:           h.GetPauseLeft().AsDuration(),
 	}
 }
 

@@ -211,4 +211,8 @@ type HealthStatus struct {
 
 	// Conditions is what Message says about the cluster, for programs. It may be nil.
 	Conditions *Conditions
+
+	// PauseLeft is how long the cluster still grants no lock at all, after a recovery or a takeover.
+	// It is 0 outside of that pause. Status stays SERVING in it, because all other calls work.
+	PauseLeft time.Duration
 }

@@ -62,7 +62,8 @@
 //
 // Remote programs connect with [client.Dial]: to the peer port of any instance, or to ListenClient.
 // [Member.RegisterService] serves them on your own gRPC server instead. For your HTTP server, there
-// are [Member.ReadinessHandler], [Member.HealthHandler], [Member.StatusHandler] and [Member.APIHandler].
+// are [Member.ReadinessHandler], [Member.HealthHandler], [Member.ServingHandler],
+// [Member.StatusHandler] and [Member.APIHandler].
 // With a secret, also a generated one, the last two answer 403 unless you use
 // [BehindLogin] or [Member.StatusTLS].
 //

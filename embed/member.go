@@ -184,12 +184,17 @@ func (m *Member) RegisterDiagnostics(registrar grpc.ServiceRegistrar) {
 	}
 }
 
-// HealthHandler returns a handler that responds with status 200 if the instance can currently serve
-// calls, and otherwise with 503 and the reason in plain text. A non-member gets the result from a
+// HealthHandler returns a handler that responds with status 200 if the instance can currently grant
+// locks, and otherwise with 503 and the reason in plain text. A non-member gets the result from a
 // member, and caches it for 200 ms.
 //
-// Without a quorum, it fails on all instances. For a readiness probe, see [Member.ReadinessHandler].
+// It fails on all instances without a quorum, and while a recovery or a takeover pauses all locks. For a
+// readiness probe, see [Member.ReadinessHandler] and [Member.ServingHandler].
 func (m *Member) HealthHandler() http.Handler { return m.service.HealthHandler() }
+
+// ServingHandler is like [Member.HealthHandler], but passes while all locks pause. Use it for a load balancer
+// in front of the lock API: holders must still release their locks then, and an operator may end the pause.
+func (m *Member) ServingHandler() http.Handler { return m.service.ProbeHandler(lockservice.Serves) }
 
 // Leave hands this instance's vote to another, and returns when that is done, or after LeaveTimeout.
 // The member keeps serving until Close, but does not become a voter again. With fixed members,

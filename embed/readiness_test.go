@@ -98,3 +98,22 @@ func TestReadinessEndsWithTheMember(t *testing.T) {
 	awaitDone(t, m)
 	wantReadiness(t, "after its node has ended", m, http.StatusServiceUnavailable)
 }
+
+func TestOnlyHealthFailsWhileAllLocksPause(t *testing.T) {
+	t.Parallel()
+	s, text := newSite(t, names(3)...), secret.New()
+	s.adjust = func(cfg *embed.Config) {
+		joining(s, text)(cfg)
+		cfg.InitPause, cfg.LeaveTimeout = time.Hour, 1
+	}
+	m := s.start(names(3)...)["n1"]
+	awaitProbe(t, m.ReadinessHandler(), http.StatusOK)
+	awaitProbe(t, m.ServingHandler(), http.StatusOK)
+	eventually(t, "the health check tells of the pause", func() bool {
+		health := askProbe(m.HealthHandler())
+		return health.Code == http.StatusServiceUnavailable && strings.Contains(health.Body.String(), "grants nothing for another")
+	})
+	if view := viewAt(t, m, nil); !strings.HasPrefix(view.Summary, "All locks pause for another") {
+		t.Errorf("the page says %q", view.Summary)
+	}
+}

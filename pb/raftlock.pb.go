@@ -3063,7 +3063,9 @@ type HealthStatus struct {
 	// When the health was checked, by this member's wall clock.
 	LastHealthCheckAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_health_check_at,json=lastHealthCheckAt,proto3" json:"last_health_check_at,omitempty"`
 	// What the message says about the cluster, for programs.
-	Conditions    *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	Conditions *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	// How long a recovered cluster still grants no lock at all. Unset outside of that pause.
+	PauseLeft     *durationpb.Duration `protobuf:"bytes,101,opt,name=pause_left,json=pauseLeft,proto3" json:"pause_left,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3171,6 +3173,13 @@ func (x *HealthStatus) GetLastHealthCheckAt() *timestamppb.Timestamp {
 func (x *HealthStatus) GetConditions() *Conditions {
 	if x != nil {
 		return x.Conditions
+	}
+	return nil
+}
+
+func (x *HealthStatus) GetPauseLeft() *durationpb.Duration {
+	if x != nil {
+		return x.PauseLeft
 	}
 	return nil
 }
@@ -3434,7 +3443,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x15average_hold_duration\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x13averageHoldDuration\x12=\n" +
 	"\x1bacquisition_rate_per_second\x18\x05 \x01(\x01R\x18acquisitionRatePerSecond\x125\n" +
 	"\x17release_rate_per_second\x18\x06 \x01(\x01R\x14releaseRatePerSecond\x129\n" +
-	"\x19expired_locks_last_period\x18\a \x01(\x05R\x16expiredLocksLastPeriod\"\xdd\x04\n" +
+	"\x19expired_locks_last_period\x18\a \x01(\x05R\x16expiredLocksLastPeriod\"\x97\x05\n" +
 	"\fHealthStatus\x12<\n" +
 	"\x06status\x18\x01 \x01(\x0e2$.raftlock.HealthStatus.ServingStatusR\x06status\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12$\n" +
@@ -3449,7 +3458,9 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\x11lastHealthCheckAt\x124\n" +
 	"\n" +
 	"conditions\x18d \x01(\v2\x14.raftlock.ConditionsR\n" +
-	"conditions\":\n" +
+	"conditions\x128\n" +
+	"\n" +
+	"pause_left\x18e \x01(\v2\x19.google.protobuf.DurationR\tpauseLeft\":\n" +
 	"\rServingStatus\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\v\n" +
 	"\aSERVING\x10\x01\x12\x0f\n" +
@@ -3615,34 +3626,35 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	44, // 60: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
 	45, // 61: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
 	22, // 62: raftlock.HealthStatus.conditions:type_name -> raftlock.Conditions
-	34, // 63: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 64: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 65: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 66: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 67: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 68: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 69: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 70: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 71: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 72: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	23, // 73: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	25, // 74: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 75: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 76: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 77: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 78: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 79: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 80: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 81: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 82: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 83: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	24, // 84: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	26, // 85: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	75, // [75:86] is the sub-list for method output_type
-	64, // [64:75] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	44, // 63: raftlock.HealthStatus.pause_left:type_name -> google.protobuf.Duration
+	34, // 64: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 65: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 66: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 67: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 68: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 69: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 70: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 71: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 72: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 73: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	23, // 74: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	25, // 75: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 76: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 77: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 78: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 79: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 80: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 81: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 82: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 83: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 84: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	24, // 85: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	26, // 86: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	76, // [76:87] is the sub-list for method output_type
+	65, // [65:76] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }

@@ -148,7 +148,10 @@ func (i *Instance) Metrics(ctx context.Context) metrics.Member { return i.core.M
 
 // Probe returns nil if embed.Member.HealthHandler would answer with 200.
 func (i *Instance) Probe(ctx context.Context) error {
-	_, err := i.core.Backend().Health(ctx, &client.HealthRequest{})
+	health, err := i.core.Backend().Health(ctx, &client.HealthRequest{})
+	if err == nil && health.PauseLeft > 0 {
+		return fmt.Errorf("%w: %s", client.ErrUnavailable, failure.PauseNote(health.PauseLeft))
+	}
 	return err
 }
 

@@ -50,6 +50,11 @@ func Paused(left time.Duration) *Failure {
 	return f
 }
 
+// PauseNote is what the status says about that pause.
+func PauseNote(left time.Duration) string {
+	return Paused(left).Message + ", because an earlier cluster may have granted any lock with a TTL that lasts until then"
+}
+
 // DetailRecovered marks the refusal to renew a grant from before a recovery. The grant keeps the end that it had.
 const DetailRecovered = "granted_before_recovery"
 

@@ -162,7 +162,7 @@ func visibleHealth(rights *access.Rights, all *client.HealthStatus) *client.Heal
 	}
 	part := &client.HealthStatus{
 		Status: all.Status, Message: all.Message, IsRaftLeader: all.IsRaftLeader, RaftLeaderAddress: all.RaftLeaderAddress,
-		RaftTerm: all.RaftTerm, Uptime: all.Uptime, LastHealthCheckAt: all.LastHealthCheckAt,
+		RaftTerm: all.RaftTerm, Uptime: all.Uptime, LastHealthCheckAt: all.LastHealthCheckAt, PauseLeft: all.PauseLeft,
 	}
 	if seesAll(rights) {
 		part.CurrentActiveLocks, part.CurrentTotalWaiters = all.CurrentActiveLocks, all.CurrentTotalWaiters

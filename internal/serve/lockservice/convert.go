@@ -209,11 +209,16 @@ func health(h *client.HealthStatus) *pb.HealthStatus {
 	if h == nil {
 		return nil
 	}
+	var pauseLeft *durationpb.Duration
+	if h.PauseLeft > 0 {
+		pauseLeft = durationpb.New(h.PauseLeft)
+	}
 	return &pb.HealthStatus{
 		Status: servingStatus(h.Status), Message: h.Message, IsRaftLeader: h.IsRaftLeader,
 		RaftLeaderAddress: h.RaftLeaderAddress, RaftTerm: h.RaftTerm, RaftLastApplied: h.RaftLastApplied,
 		CurrentActiveLocks: h.CurrentActiveLocks, CurrentTotalWaiters: h.CurrentTotalWaiters,
 		Uptime: durationpb.New(h.Uptime), LastHealthCheckAt: wallTime(h.LastHealthCheckAt), Conditions: conditions(h.Conditions),
+		PauseLeft: pauseLeft,
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -60,27 +61,45 @@ func (s *Service) addProblem(health *client.HealthStatus) {
 	}
 }
 
-// HealthHandler answers every request with what the member's health is: status
-// 200 when it serves, otherwise 503, and the reason as text.
-func (s *Service) HealthHandler() http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.ServeHealth(w, r, "") })
+// A Probe says what the answer to a health request needs for status 200.
+type Probe uint8
+
+const (
+	// Serves passes while the member serves calls.
+	Serves Probe = iota
+	// Ready is Serves with the text "ready".
+	Ready
+	// Grants also fails while the cluster pauses all locks.
+	Grants
+)
+
+// HealthHandler is the ProbeHandler for monitoring.
+func (s *Service) HealthHandler() http.Handler { return s.ProbeHandler(Grants) }
+
+// ProbeHandler answers every request with status 200 if the probe passes, otherwise
+// with 503, and with the reason as text.
+func (s *Service) ProbeHandler(probe Probe) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.ServeHealth(w, r, probe) })
 }
 
-// ServeHealth answers one request of HealthHandler, and reports whether the member serves.
-// If it does, a non-empty healthy replaces the text.
-func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request, healthy string) bool {
+// ServeHealth answers one request of ProbeHandler, and reports whether the probe passes.
+func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request, probe Probe) (passes bool) {
 	ctx, cancel := whileConnected(r)
 	defer cancel()
 	found := s.look(ctx)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	if found.Status != client.HealthStatusServing {
+	switch passes = found.Status == client.HealthStatusServing; {
+	case passes && probe == Ready:
+		found.Message = "ready"
+	case passes && probe == Grants && found.PauseLeft > 0:
+		passes, found.Message = false, strings.TrimPrefix(found.Message, "serving; ")
+	}
+	if !passes {
 		w.WriteHeader(http.StatusServiceUnavailable)
-	} else {
-		found.Message = cmp.Or(healthy, found.Message)
 	}
 	_, _ = w.Write([]byte(found.Message + "\n")) // who asked may be gone
-	return found.Status == client.HealthStatusServing
+	return passes
 }
 
 // whileConnected returns a context that ends when the port closes the connection of r. So the limit

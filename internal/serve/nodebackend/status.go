@@ -160,6 +160,9 @@ func (m *Member) health(r *replica.Replica) *client.HealthStatus {
 	if why := m.notServing(&st); why != "" {
 		health.Status, health.Message = client.HealthStatusNotServing, why
 	}
+	if left, paused := r.Pause(); paused {
+		health.PauseLeft = max(left, time.Millisecond) // its expiry may not be applied yet
+	}
 	health.Message = withNotes(health.Message, append(pauseNote(r), m.suspects()...))
 	return health
 }
@@ -168,7 +171,7 @@ func (m *Member) health(r *replica.Replica) *client.HealthStatus {
 // holders must reach it to renew.
 func pauseNote(r *replica.Replica) []string {
 	if left, paused := r.Pause(); paused {
-		return []string{failure.Paused(left).Message}
+		return []string{failure.PauseNote(left)}
 	}
 	return nil
 }

@@ -2,8 +2,11 @@ package overview
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // Level says how bad a finding is.
@@ -66,12 +69,22 @@ func judge(c Cluster, t Table, h History) View {
 		v.State, v.Summary = Down, "Locks do not work anywhere: no voter can use the arbiter"
 	case v.State == Down:
 		v.Summary = fmt.Sprintf("Locks do not work at %s", c.Member)
+	case c.pauseLeft > 0:
+		v.tellPause()
 	case outage.isTotal():
 		v.Summary = "Locks work, but will stop: no voter can use the arbiter"
 	case v.State == Warning:
 		v.Summary = "Locks work, but something needs attention"
 	}
 	return v
+}
+
+// tellPause adds the reason unless the members have given it.
+func (v *View) tellPause() {
+	v.State, v.Summary = Down, "All locks pause for another "+Span(math.Ceil(v.pauseLeft.Seconds()))
+	if v.MembersHidden {
+		v.add(Finding{Level: Down, Text: v.Member + ": " + failure.PauseNote(v.pauseLeft)})
+	}
 }
 
 func warning(format string, args ...any) Finding {

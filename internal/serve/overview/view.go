@@ -52,7 +52,8 @@ type Cluster struct {
 	// Cause is the error behind StatusError.
 	Cause error `json:"-"`
 
-	verdict verdict.Verdict
+	verdict   verdict.Verdict
+	pauseLeft time.Duration // see client.HealthStatus
 }
 
 // RateLimited reports whether a limit caused StatusError. The cluster may be well.
@@ -102,6 +103,9 @@ type Table struct {
 func clusterOf(status *client.ClusterStatus) Cluster {
 	c := Cluster{Members: []Member{}, CountsHidden: status.LockStats == nil, verdict: verdict.Judge(verdict.Witness{Status: status})}
 	c.MandateLeft = seconds(c.verdict.MandateLeft)
+	if status.Health != nil {
+		c.pauseLeft = status.Health.PauseLeft
+	}
 	if raft := status.RaftStatus; raft != nil {
 		c.Member, c.Leader, c.Term = raft.NodeID, raft.LeaderID, raft.Term
 	}

@@ -165,7 +165,7 @@ func (s *Server) Run(cmd *cobra.Command, _ []string) error {
 	}
 	s.guarding.warn(&cfg)
 	defer forwardClients(s.forwarded, m.ClientAddr(), cfg.Logger)()
-	stopHealth, err := httpserver.Listen("--listen-health", s.health, nil, httpserver.MaxProbeHeaders, httpserver.Probes(m.HealthHandler()), cfg.Logger)
+	stopHealth, err := httpserver.Listen("--listen-health", s.health, nil, httpserver.MaxProbeHeaders, httpserver.Probes(m.ServingHandler()), cfg.Logger)
 	if err != nil {
 		return exit.New(exit.Failed, errors.Join(err, m.Close()))
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,11 +47,13 @@ type Cluster struct {
 	servers *serverSet // nil unless WithGRPC
 	rest    *loop.Rest // nil outside of a bubble
 	leases  callctx.Leases
-	journal journal
-	watch   watch
-	tick    time.Duration // the members' TickInterval
-	seed    uint64        // of the faults
-	over    chan struct{} // closed, under mu, when the test has ended
+
+	keepsWindow atomic.Bool // see beforeFault
+	journal     journal
+	watch       watch
+	tick        time.Duration // the members' TickInterval
+	seed        uint64        // of the faults
+	over        chan struct{} // closed, under mu, when the test has ended
 
 	mu struct {
 		sync.Mutex
@@ -370,7 +373,7 @@ func (c *Cluster) wait(what string, holds func() bool) {
 // stops responding, call Isolate first.
 func (c *Cluster) Crash(i int) {
 	c.tb.Helper()
-	if !c.isAlive("Crash") {
+	if !c.beforeFault("Crash") {
 		return
 	}
 	if !c.crash(i, (*faultyDisk).keep) {
@@ -452,7 +455,7 @@ func (c *Cluster) Restart(i int) {
 
 // Isolate disconnects member i from all other members until Heal is called.
 func (c *Cluster) Isolate(i int) {
-	if !c.isAlive("Isolate") {
+	if !c.beforeFault("Isolate") {
 		return
 	}
 	c.network.Isolate(c.members.list()[i].addr)
@@ -461,7 +464,7 @@ func (c *Cluster) Isolate(i int) {
 // Partition splits the members into groups that cannot reach each other until Heal is called. A
 // member that is in no group is isolated.
 func (c *Cluster) Partition(groups ...[]int) {
-	if !c.isAlive("Partition") {
+	if !c.beforeFault("Partition") {
 		return
 	}
 	var addrs [][]string

@@ -87,6 +87,7 @@ type Deployment struct {
 	// See deploymentHooks.
 	hidesPrimary   bool
 	keepsLives     bool
+	keepsWindow    bool
 	hasMarkFiles   bool
 	keepsAddresses bool
 	openStore      func() arbiter.PrimaryStore
@@ -354,6 +355,7 @@ func (d *Deployment) BeginStop(instances ...*Instance) (wait func()) {
 
 // Kill stops the instances abruptly, without notifying the others.
 func (d *Deployment) Kill(instances ...*Instance) {
+	d.beforeFault()
 	d.end(instances, func(i *Instance) error {
 		if i.service != nil {
 			i.service.killed.Store(true)
@@ -393,10 +395,11 @@ func (d *Deployment) end(instances []*Instance, how func(*Instance) error) (wait
 // Partition disconnects the given instances from all other currently running instances until Heal
 // is called.
 func (d *Deployment) Partition(side ...*Instance) {
+	d.beforeFault()
 	for _, a := range side {
 		for _, b := range d.running {
 			if !slices.Contains(side, b) {
-				d.Cut(a, b)
+				d.cut(a, b)
 			}
 		}
 	}
@@ -404,6 +407,11 @@ func (d *Deployment) Partition(side ...*Instance) {
 
 // Cut disconnects two instances from each other until Heal is called. Either may be shutting down.
 func (d *Deployment) Cut(a, b *Instance) {
+	d.beforeFault()
+	d.cut(a, b)
+}
+
+func (d *Deployment) cut(a, b *Instance) {
 	d.network.Cut(a.transport.Addr(), b.transport.Addr())
 	d.network.Cut(b.transport.Addr(), a.transport.Addr())
 }

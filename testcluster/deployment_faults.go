@@ -10,6 +10,7 @@ import (
 func (d *Deployment) DelayDisk(i *Instance, delay, jitter time.Duration) {
 	d.tb.Helper()
 	d.requireRunning(i)
+	d.beforeFault()
 	i.disk.faults.slow(max(0, delay), max(0, jitter))
 }
 
@@ -17,6 +18,7 @@ func (d *Deployment) DelayDisk(i *Instance, delay, jitter time.Duration) {
 func (d *Deployment) HangDisk(i *Instance) {
 	d.tb.Helper()
 	d.requireRunning(i)
+	d.beforeFault()
 	i.disk.faults.hang()
 }
 
@@ -43,6 +45,7 @@ func (d *Deployment) CutPower(instances ...*Instance) {
 func (d *Deployment) Pause(i *Instance) {
 	d.tb.Helper()
 	d.requireRunning(i)
+	d.beforeFault()
 	i.warp.Pause()
 }
 

@@ -178,7 +178,7 @@ func (d *faultyDisk) InstallSnapshot(meta *raftpb.SnapshotMetadata, hard *raftpb
 // The member keeps running. If it is the leader, it gives up the leadership after two election
 // timeouts, or later if the other disks are also slow.
 func (c *Cluster) HangDisk(i int) {
-	if !c.isAlive("HangDisk") {
+	if !c.beforeFault("HangDisk") {
 		return
 	}
 	c.members.list()[i].faults.hang()
@@ -188,7 +188,7 @@ func (c *Cluster) HangDisk(i int) {
 // its next write, and Node(i).Err returns the cause. It then counts as crashed, so Restart can
 // start it again.
 func (c *Cluster) FailDisk(i int) {
-	if !c.isAlive("FailDisk") {
+	if !c.beforeFault("FailDisk") {
 		return
 	}
 	c.members.list()[i].faults.fail(errDiskFails)
@@ -207,7 +207,7 @@ func (c *Cluster) MendDisk(i int) {
 // with raftlock.ErrDiskLost, unless ReplaceMember was first called on another member, or the
 // cluster uses [WithReadmit].
 func (c *Cluster) LoseDisk(i int) {
-	if !c.isAlive("LoseDisk") {
+	if !c.beforeFault("LoseDisk") {
 		return
 	}
 	m := c.members.list()[i]
@@ -222,7 +222,7 @@ func (c *Cluster) LoseDisk(i int) {
 // DelayDisk makes each write to member i's disk take delay, plus a random time up to jitter, until
 // MendDisk is called. Zero values remove the delay.
 func (c *Cluster) DelayDisk(i int, delay, jitter time.Duration) {
-	if !c.isAlive("DelayDisk") {
+	if !c.beforeFault("DelayDisk") {
 		return
 	}
 	c.members.list()[i].faults.slow(max(0, delay), max(0, jitter))
@@ -233,7 +233,7 @@ func (c *Cluster) DelayDisk(i int, delay, jitter time.Duration) {
 // or DelayDisk to ensure that a write is in progress.
 func (c *Cluster) LoseUnsynced(i int) {
 	c.tb.Helper()
-	if !c.isAlive("LoseUnsynced") {
+	if !c.beforeFault("LoseUnsynced") {
 		return
 	}
 	if !c.crash(i, (*faultyDisk).tear) {

@@ -22,6 +22,7 @@ func (c hooks) SetTLS(server *tls.Config) { c.servers.tls = server }
 func (c hooks) SetTick(d time.Duration)   { c.tick = d }
 func (c hooks) CheckPeerCertificates()    { c.network.Certified = true }
 func (c hooks) DisableRest()              { c.rest = nil }
+func (c hooks) KeepReleaseWindow()        { c.keepsWindow.Store(true) }
 func (c hooks) DiskError() error          { return errDiskFails }
 
 func (c hooks) Connect(ctx context.Context, address string) (net.Conn, error) {

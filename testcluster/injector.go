@@ -299,6 +299,7 @@ func (in injector) complete(f *injection) {
 	case FaultCut, FaultLostAnswers:
 		in.sleepUpTo(2 * in.longestTTL())
 	case FaultLeaderCrash:
+		in.cluster.keepsWindow.Store(true)
 		member := in.cluster.CrashLeader()
 		in.sleepUpTo(5 * time.Second)
 		in.cluster.Restart(member)

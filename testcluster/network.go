@@ -61,7 +61,7 @@ func (c *Cluster) weather(method string, from, to int, change func(*memnet.Weath
 
 // links does something to the links that a fault names.
 func (c *Cluster) links(method string, from, to int, do func(a, b string)) {
-	if !c.isAlive(method) {
+	if !c.beforeFault(method) {
 		return
 	}
 	for i, a := range c.members.list() {

@@ -16,7 +16,7 @@ import (
 // queued. Pause fails the test if the member is down.
 func (c *Cluster) Pause(i int) {
 	c.tb.Helper()
-	if c.isAlive("Pause") && c.node(i) != nil {
+	if c.beforeFault("Pause") && c.node(i) != nil {
 		c.members.list()[i].warp.Pause()
 	}
 }

@@ -30,6 +30,7 @@ const hop = time.Millisecond
 
 // distant delays the messages between members, and waits until the leader is no longer new.
 func distant(c *testcluster.Cluster) {
+	clusterhooks.Of(c).KeepReleaseWindow()
 	for from := range 3 {
 		c.Delay(from, (from+1)%3, hop, 0)
 		c.Delay(from, (from+2)%3, hop, 0)

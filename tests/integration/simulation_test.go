@@ -177,6 +177,7 @@ func newLab(t *testing.T, seed uint64, opts ...testcluster.Option) *lab {
 	t.Cleanup(l.keep) // after that of the cluster, which judges as well
 	opts = append(opts, smallSnapshots(), testcluster.WithSeed(seed), testcluster.WithLimits(limits), testcluster.WithGRPC(), clustertest.WithoutRest())
 	l.c = testcluster.New(t, size, opts...)
+	clusterhooks.Of(l.c).KeepReleaseWindow()
 	l.holders = newHolders(l)
 	for i := range 6 {
 		l.desks = append(l.desks, l.newDesk(fmt.Sprint("desk ", i), i%size, l.dice.IntN(3) == 0))

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -64,6 +65,7 @@ func simulate(t *testing.T, dice *rand.Rand) {
 	}
 	w.ephemeral = dice.IntN(2) == 0
 	w.Deployment = testcluster.NewDeployment(t, cfg)
+	clusterhooks.OfDeployment(w.Deployment).KeepReleaseWindow()
 	for range 3 + dice.IntN(4) {
 		w.add()
 	}

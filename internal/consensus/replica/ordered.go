@@ -100,6 +100,11 @@ func (r *Replica) isWatched() bool {
 // readIndex is what a read must see applied, if raft has confirmed it at that commit index.
 func (r *Replica) readIndex(commit uint64) uint64 { return max(commit, r.proposals.orderedUpTo) }
 
+// HasOrdered reports whether this leader has ordered a release that its table does not show yet.
+func (r *Replica) HasOrdered() bool {
+	return r.proposals.hasOrdered || slices.ContainsFunc(r.proposals.flight, func(b *batch) bool { return b.hasOrdered })
+}
+
 // holdsOrdered reports whether an ordered release of a lock waits for its entry.
 func (p *proposals) holdsOrdered(lock string) bool {
 	frees := func(c *Call) bool { return c.ordered && c.Cmd.Lock == lock }

@@ -71,6 +71,8 @@ type Member struct {
 	reporter    *diagnostics.Reporter
 	lastLeft    atomic.Pointer[time.Time] // see noteLeft
 
+	earlyReleases atomic.Int32 // the calls of Release under way whose callers may go on
+
 	surveying sync.Mutex
 	survey    *survey // the last one
 }

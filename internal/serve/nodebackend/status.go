@@ -18,7 +18,8 @@ import (
 )
 
 // What a member knows of itself: Health, GetStatus, GetBackoffAdvice. Only
-// GetStatus with IncludeMembers, and advice for a held lock, ask other members.
+// GetStatus with IncludeMembers, and advice for a held lock, ask other members. The counts
+// of locks may first wait a moment for the leader: see ordered.go.
 
 // GetBackoffAdvice advises by this member's own table, which may be a moment behind the leader's.
 // So may its cluster time, and the advice must not outlast the grant. So it asks a leader what is left.
@@ -58,6 +59,7 @@ func (c *Backend) GetStatus(ctx context.Context, req *client.GetStatusRequest) (
 			RaftStatus: &client.RaftStatus{NodeID: c.member.cfg.Name}, LockStats: &client.LockManagerStats{}, Health: c.member.notStarted(why),
 		}, nil
 	}
+	c.catchUpIf(ctx, statusPatience, mayLackRelease)
 	var members []*client.MemberStatus
 	if req.IncludeMembers { // first, so that the rest is not a second old
 		roster, err := c.lookFor(ctx, op, (*replica.Replica).KnownMembers)
@@ -88,6 +90,7 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
+	c.AwaitOrdered(ctx, statusPatience)
 	var health *client.HealthStatus
 	if why := c.member.loop.WhyNotRunning(); why != "" && !c.isClosed() {
 		health = c.member.notStarted(why)

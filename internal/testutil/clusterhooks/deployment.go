@@ -33,6 +33,8 @@ type DeploymentHooks interface {
 	BeginDrain(name string)
 	// UseStore gives each instance that starts from now on a real store from open, in place of the arbiter in memory.
 	UseStore(open func() arbiter.PrimaryStore)
+	// KeepReleaseWindow lets faults fall between the return of client.Do and the commit of its release.
+	KeepReleaseWindow()
 	// KeepAddresses lets Restart and RestartEmpty start an instance at its former address.
 	KeepAddresses()
 	// Connect opens a connection to the client port of an instance, or fails at once if that has ended.

@@ -25,6 +25,8 @@ type Settings interface {
 	CheckPeerCertificates()
 	// DisableRest has the members send every heartbeat in a bubble, too.
 	DisableRest()
+	// KeepReleaseWindow lets faults fall between the return of client.Do and the commit of its release.
+	KeepReleaseWindow()
 	// UseJoin runs each member inside an instance, as embed.Config.Join does. The test must
 	// not change the members, or take their disks.
 	UseJoin()

@@ -20,8 +20,9 @@ import (
 // is safe for concurrent use.
 type LockHandle interface {
 	// Acquire acquires the lock for ttl. A zero ttl selects the cluster's default. If wait is true,
-	// Acquire waits in the queue until the lock is granted or ctx ends, for at most 24 hours.
-	// Otherwise it tries once. Each call uses a new RequestID, so handles with the same ClientID
+	// Acquire waits in the queue until the lock is granted or ctx ends, for at most 24 hours. It also
+	// waits through an outage, unless the client's RetryPolicy gives up sooner than the default.
+	// Without wait, it tries once. Each call uses a new RequestID, so handles with the same ClientID
 	// exclude each other.
 	//
 	// It returns ErrLockHeld if another caller or this handle already holds the lock, ErrLockLost
@@ -218,7 +219,8 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 			old.discard(ctx, holdPause)
 		}
 	}
-	for {
+	var warned time.Time
+	for begun := h.Clock().Now(); ; {
 		k := newPending(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait}, false)
 		if wait {
 			k.req.WaitTimeout = retry.MaxWait
@@ -232,10 +234,17 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 			l.eager, l.ofMock = !h.underWork, l.host == nil
 			l.manual.Store(h.withinTTL)
 		}
-		if !wait || !missedGrant(err) || ctx.Err() != nil {
+		mayWaitOn := k.report.Patient() && h.Clock().Now().Sub(begun) < retry.MaxWait
+		isOutage := mayWaitOn && isUnserved(ctx, err) && !errors.Is(err, ErrLockLost)
+		if !wait || !missedGrant(err) && !isOutage || ctx.Err() != nil {
 			return l, err
 		}
-		h.Clock().Sleep(ctx, holdPause)
+		if isOutage {
+			k.warnOfOutage(ctx, err, &warned)
+		}
+		if h.Clock().Sleep(ctx, holdPause); isOutage && ctx.Err() != nil {
+			return nil, endedAfter(ctx, err)
+		}
 	}
 }
 

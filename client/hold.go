@@ -62,8 +62,8 @@ func WithTTL(ttl time.Duration) HoldOption {
 // lock.
 //
 // Without WithWait, Hold waits in the queue until the context ends, even if all members are down.
-// An outage then fails the call only if it has not reached the queue yet, or if you have set your
-// own limits in the [RetryPolicy]. In an embedded instance, the call also waits while that counts down
+// An outage then fails the call only if it has not reached the queue yet, or if your
+// [RetryPolicy] gives up sooner than the default. In an embedded instance, the call also waits while that counts down
 // to a takeover. With [And], a lock that the call has already acquired can expire during the outage.
 //
 // The wait for a held lock ends up to 250 ms early, so that the cluster's answer arrives in

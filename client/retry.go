@@ -11,6 +11,9 @@ import (
 // RetryPolicy controls how a client retries failed calls. One retry is one pass over all endpoints.
 // A call that the cluster rejects, for example because the lock is held or the token is stale, is
 // never retried.
+//
+// A policy with at least the default's RetryableErrors, MaxRetries and total backoff (700 ms) keeps all of
+// the default's patience in an outage. With less, a call without [WithWait] fails when its retries are used up.
 type RetryPolicy struct {
 	// MaxRetries is the maximum number of retries after the first attempt. The default is 3, and 0
 	// disables retries. If a wait is interrupted after 100 ms or more, the cluster keeps its queue

@@ -50,7 +50,8 @@
 //     other processes hold the lock for a long time, use Keep with a longer WithTurn, or use client.Do.
 //
 // The calls of a [Set] return [the errors of client.Do], mutex.ErrNotLocked for a lock that the set does not
-// hold, and mutex.ErrClosed after Close. A wait that ends by a deadline or by mutex.WithWait is ErrTimeout. It
+// hold, and mutex.ErrClosed after Close. Do and Lock wait through an outage, and TryLock does not.
+// A wait that ends by a deadline or by mutex.WithWait is ErrTimeout. It
 // is also ErrLockHeld if the set has seen the lock in use within the last second. In an outage or an overload,
 // most waiting callers get only ErrTimeout, because they share one request. The last one to give up gets that
 // request's error, such as ErrOverloaded.

@@ -58,7 +58,7 @@ func WithTurn(d time.Duration) Option {
 }
 
 // WithWait limits how long a caller waits for a lock. It does not limit the work. By default, a
-// caller waits until its context ends. After d, the error wraps [client.ErrTimeout], and also
+// caller waits until its context ends, also in an outage. After d, the error wraps [client.ErrTimeout], and also
 // [client.ErrLockHeld] if the lock is in use.
 func WithWait(d time.Duration) Option {
 	return func(o *options) { o.wait = o.positive("wait", d) }

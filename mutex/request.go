@@ -122,6 +122,7 @@ func (s *Set) hold(r *request) (*client.Held, error) {
 	e := r.entry
 	direct := callctx.IsDirect(s.locks)
 	ctx := callctx.Options{
+		Patient:    true, // each caller has its own limit, and the last one ends the request
 		OnAcquire:  func() { r.wrapped.Store(!direct) },
 		OnAdmitted: func(load callctx.Load) { r.load.Store(&load) },
 		NeededUntil: func() time.Time {

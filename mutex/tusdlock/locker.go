@@ -13,6 +13,7 @@ import (
 	"github.com/tus/tusd/v2/pkg/handler"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
@@ -61,7 +62,8 @@ type lock struct {
 }
 
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
-	held, err := client.Hold(ctx, l.locker.locks, l.name, l.locker.opts...)
+	patient := callctx.Options{Patient: true}.In(ctx) // tusd's AcquireLockTimeout may be longer than the client's retries
+	held, err := client.Hold(patient, l.locker.locks, l.name, l.locker.opts...)
 	switch {
 	case err != nil && (ctx.Err() != nil || errors.Is(err, client.ErrLockHeld)):
 		return handler.ErrLockTimeout

@@ -150,6 +150,9 @@
 //     TestLeadEndsWithItsContextWhileItWaits, TestLeadReleasesAfterItsWork.
 //   - Any other default TTL is at most its cluster's Limits.DefaultTTL. Tests: TestDefaultTTLsFollowALowerSetting,
 //     TestFirstCallOfARemoteClientFollowsALowerDefaultTTL, TestDefaultTTLsDoNotFollowARaisedSetting.
+//   - A mutex, and a handle that waits, outlast an outage. Only a policy with less patience than the default ends
+//     a wait of a handle or of Hold. Tests: TestCallsThatPromiseToWaitOutlastAnOutage,
+//     TestOnlyALessPatientPolicyEndsAWaitInAnOutage.
 //   - Without WithTTL, Lead has its cluster's Limits.LeaderTTL. It renews five times per TTL. Tests:
 //     TestLeadersTTLFitsItsCluster.
 //   - Lead retries an unreachable cluster, with a backoff of up to 5 s. It returns if the client is closed.

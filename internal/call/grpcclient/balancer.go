@@ -21,7 +21,7 @@ const outagePatience = 20 * time.Second
 // outlastsOutage reports whether a call goes on although its retries are used up. An instance without
 // a vote refuses at once, so they last for less than a second there, and less than redialInterval.
 func (x *exchange) outlastsOutage(f *failure.Failure) bool {
-	isUsedUp := x.Retries >= x.Policy.MaxRetries && x.Policy.IsDefault()
+	isUsedUp := x.Retries >= x.Policy.MaxRetries && x.Policy.IsPatient()
 	return f.Details[failure.DetailOutage] != "" && isUsedUp && x.Clock.Now().Sub(x.Begun) < outagePatience
 }
 

@@ -41,12 +41,23 @@ func InstancePolicy() Policy {
 	return p
 }
 
-// IsDefault reports whether the user has left alone what limits the retries in an outage.
-func (p *Policy) IsDefault() bool {
-	return slices.ContainsFunc([]Policy{DefaultPolicy(), InstancePolicy()}, func(d Policy) bool {
-		return p.MaxRetries == d.MaxRetries && p.InitialBackoff == d.InitialBackoff && p.MaxBackoff == d.MaxBackoff &&
-			!slices.ContainsFunc(d.RetryableErrors, func(code pb.ErrorCode) bool { return !p.Lists(code) })
-	})
+// IsPatient reports whether the policy gives up no sooner than the default: it has at least the same codes,
+// retries, and pauses in total. Only a user who asks for less wants calls to fail early in an outage.
+func (p *Policy) IsPatient() bool {
+	usual := DefaultPolicy()
+	lacksCode := slices.ContainsFunc(usual.RetryableErrors, func(code pb.ErrorCode) bool { return !p.Lists(code) })
+	return !lacksCode && p.MaxRetries >= usual.MaxRetries && p.pausesAtLeast(usual.InitialBackoff*(1+2+4))
+}
+
+// pausesAtLeast reports whether the pauses of all retries add up to d. It lets them at least double, as
+// the default does, because a multiplier sets the pace, and is no limit.
+func (p *Policy) pausesAtLeast(d time.Duration) bool {
+	pause, left := float64(p.InitialBackoff), float64(d)
+	for n := 0; n < p.MaxRetries && left > 0; n++ {
+		left -= max(min(pause, float64(p.MaxBackoff)), float64(MinPause))
+		pause *= max(p.BackoffMultiplier, 2)
+	}
+	return left <= 0
 }
 
 // Lists reports whether the code is one of RetryableErrors.

@@ -41,3 +41,25 @@ func TestJitterKeepsPausesWithinMaxBackoff(t *testing.T) {
 		t.Error("all pauses are equal, so callers come back together")
 	}
 }
+
+func TestPolicyIsPatientUnlessItGivesUpSooner(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Policy)
+		want   bool
+	}{
+		"the default":        {func(*Policy) {}, true},
+		"an instance's":      {func(p *Policy) { *p = InstancePolicy() }, true},
+		"one more retry":     {func(p *Policy) { p.MaxRetries++ }, true},
+		"endless and quick":  {func(p *Policy) { p.MaxRetries, p.InitialBackoff, p.MaxBackoff = math.MaxInt, 0, 0 }, true},
+		"a cap never met":    {func(p *Policy) { p.MaxBackoff = time.Second }, true},
+		"another multiplier": {func(p *Policy) { p.BackoffMultiplier = 1 }, true},
+		"one retry less":     {func(p *Policy) { p.MaxRetries-- }, false},
+		"shorter pauses":     {func(p *Policy) { p.InitialBackoff /= 2 }, false},
+		"fewer codes":        {func(p *Policy) { p.RetryableErrors = p.RetryableErrors[1:] }, false},
+	} {
+		p := DefaultPolicy()
+		if c.change(&p); p.IsPatient() != c.want {
+			t.Errorf("%s: want %v", name, c.want)
+		}
+	}
+}

@@ -111,7 +111,7 @@ buckets: ## test s3arbiter on MinIO and SeaweedFS, and a rollout of examples/tus
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll a running service from the last release to this build, and back (Linux, PostgreSQL)
-	scripts/arbiter-rollout.sh a8afdbf4
+	scripts/arbiter-rollout.sh 069c91ee
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)

@@ -16,6 +16,7 @@ var arbitrated = []struct {
 	{"d3bee9d7", "20", `jobs: [], fence: no tables`},
 	{"73c13c20", "200", `jobs: ["*/2 * * * * * (UTC)" has succeeded], fence: old token is stale, old run is skipped, new run commits`},
 	{"a8afdbf4", "200", `jobs: ["@every 2s (UTC)" has succeeded], fence: name has a service, old token is stale, old run is skipped, new run commits`},
+	{"069c91ee", "200", `jobs: ["@every 2s (UTC)" has succeeded], fence: name has a service, old token is stale, old run is skipped, new run commits`},
 }
 
 // The rows must open whole. The directory and the mirror may be discarded, because a takeover replaces them.

@@ -6,7 +6,7 @@ import (
 )
 
 // lastRelease is the commit whose programs must keep working, except for the changelog's upgrade steps.
-var lastRelease = baseline{commit: "a8afdbf4"}
+var lastRelease = baseline{commit: "069c91ee"}
 
 // A baseline is a commit whose stored data must open.
 type baseline struct {

@@ -14,7 +14,7 @@
 //	formatN.zip           three data directories of log format N
 //
 // testdata/dataset and testdata/arbitrated write the data. testdata/recorders writes samples of smaller formats, such as
-// job records, into the packages that read them. So go test ./... checks those, too.
+// job records and the bucket's object, into the packages that read them. So make test checks those, too.
 // The secrets and keys in all fixtures were made for them, and protect nothing.
 //
 // No scenario reaches exit code 70, or the JSON fields for warnings, failed or partial

@@ -12,6 +12,7 @@ var examples = []string{
 	"examples", "internal/base", "internal/testutil/certtest", "internal/testutil/test*", "README.md", "docs/guides/remote.md", ":!internal/*_test.go",
 	":!examples/nightly/*_test.go", // it needs the release's own server packages, so this example is only compiled
 	":!examples/service",           // it needs SQL drivers, which this module lacks
+	":!examples/tusd",              // likewise tusd and the AWS SDK
 }
 
 // TestExamples runs the tests of the release's examples in a user's module that imports the checkout.

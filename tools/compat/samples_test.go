@@ -4,6 +4,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -15,20 +16,26 @@ var sampled = []string{
 	"./fence", "./schedule",
 }
 
+// sampledModules are like sampled, but each is a module of its own.
+var sampledModules = []string{"./arbiter/s3arbiter"}
+
 func TestSamples(t *testing.T) {
 	if *record {
 		recordSamples(t, lastRelease.commit)
 	}
 	t.Log(run(t, checkout, "go", append([]string{"test", "-vet=off", "-run", "^TestReleased"}, sampled...)...))
+	for _, dir := range sampledModules {
+		t.Log(run(t, filepath.Join(checkout, dir), "go", "test", "-vet=off", "-run", "^TestReleased"))
+	}
 }
 
 // recordSamples runs the recorders as tests inside the packages of a commit.
 func recordSamples(t *testing.T, commit string) {
 	tree := source(t, commit)
-	for _, pkg := range sampled {
+	for _, pkg := range slices.Concat(sampled, sampledModules) {
 		write(t, filepath.Join(tree, pkg, "recorder_test.go"), read(t, "testdata/recorders/"+path.Base(pkg)+".go"))
 		write(t, filepath.Join(tree, pkg, "recorder_main_test.go"), "package "+path.Base(pkg)+recorderMain)
-		run(t, tree, "go", "test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$", pkg)
+		run(t, filepath.Join(tree, pkg), "go", "test", "-vet=off", "-count=1", "-run", "^TestRecordSamples$")
 		from, to := filepath.Join(tree, pkg, "samples"), filepath.Join(checkout, pkg, "testdata", commit)
 		check(t, os.RemoveAll(to))
 		check(t, os.CopyFS(to, os.DirFS(from)))

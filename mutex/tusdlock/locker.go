@@ -13,8 +13,8 @@ import (
 	"github.com/tus/tusd/v2/pkg/handler"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/base/grantinfo"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 const (

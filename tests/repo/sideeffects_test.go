@@ -66,6 +66,7 @@ var knownVariables = map[string]string{
 	"internal/model/frame.spareForwards":             "has only zeroed memory; frames are made and dropped in different packages",
 	"schedule.groups":                                "lets the jobs of one client share a watch; an entry ends with its last call of Run",
 	"testcluster.runningScenarios":                   "lets a Step whose context has no process find its test; an entry ends with its seed",
+	"internal/base/grantinfo.table":                  "lets fence, which knows no client, find a set of locks by its token; its memory is bounded",
 	"pace.process":                                   "queues work for the run queue, of which a process has one",
 	"internal/base/runqueue.process":                 "measures the run queue, of which a process has one",
 	"client.processID":                               "caches the names of the host and of the process",

@@ -246,7 +246,7 @@ func TestOnceCommandTellsOfAnotherPeriod(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	f.ends("once job --every 24h -- true", 0, "")
-	for every, says := range map[string]string{"24h": "", "23h59m": "", "1m": "period 24h0m0s has succeeded under that name; give each job its own name", "7d": "--and"} {
+	for every, says := range map[string]string{"24h": "", "23h59m": "", "1m": "period of 24h0m0s has succeeded under that name; give each job its own name", "7d": "--and"} {
 		if out := f.ends("once job --every "+every+" -- echo ran", 0, says); out != "" {
 			t.Errorf("with --every %s, the job is repeated", every)
 		}

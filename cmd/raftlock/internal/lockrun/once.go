@@ -150,7 +150,7 @@ func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 }
 
 func (o *Once) warnOfOtherPeriod(recorded string) {
-	o.warn("warning: the job %[1]s with --every %[2]v was skipped, because a job with the period %[3]s has succeeded under that name; "+
+	o.warn("warning: the job %[1]s with --every %[2]v was skipped, because a job with a period of %[3]s has succeeded under that name; "+
 		"give each job its own name, and share a lock with --and; if you have changed --every, wait, or run: raftlock release %[1]s:done --force",
 		o.name, o.every, recorded)
 }

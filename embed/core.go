@@ -39,6 +39,8 @@ type core interface {
 	Drain()
 	AwaitDrains()
 	Close() error
+	// IsMarkingClosed reports whether Close is waiting for the arbiter, which has a time limit of its own.
+	IsMarkingClosed() bool
 }
 
 // anyLeader is the Leader of a backend whose client finds the leader, so no wait ends for lack of one.

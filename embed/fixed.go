@@ -66,6 +66,7 @@ func (f fixed) Backend() backend.Backend   { return f.newBackend() }
 func (f fixed) notReady(ended error) error { return explainByHealth(f.Backend(), ended) }
 func (fixed) listens() bool                { return true }
 func (fixed) Drain()                       {}
+func (fixed) IsMarkingClosed() bool        { return false }
 func (fixed) AwaitDrains()                 {}
 func (fixed) Leave()                       {}
 

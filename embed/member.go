@@ -218,7 +218,8 @@ func (m *Member) Leave() { m.core.Leave() }
 // Next, the member reports itself as unhealthy, and rejects new remote calls. It redirects waiting
 // callers to another member, where they keep their queue positions, and lets other calls finish.
 // Finally, it transfers the leadership, fails any remaining calls, and closes the listeners and the
-// data directory. These steps take at most 5 s.
+// data directory. These steps take at most 5 s. Only the last voter can need up to 15 s more, to store its
+// state in an arbiter that is slow.
 //
 // Close does not release locks that are still in use; they expire with their TTL. It is safe to
 // call Close more than once.
@@ -237,11 +238,17 @@ func (m *Member) Close() error {
 	})
 	limit := time.NewTimer(closeLimit)
 	defer limit.Stop()
-	select {
-	case <-m.closed:
-		return m.err
-	case <-limit.C:
-		return fmt.Errorf("close: the member did not shut down within %v", closeLimit)
+	for waitsForArbiter := false; ; {
+		select {
+		case <-m.closed:
+			return m.err
+		case <-limit.C:
+		}
+		hasWaited := waitsForArbiter // so the steps after that get a second, too
+		if waitsForArbiter = m.core.IsMarkingClosed(); !waitsForArbiter && !hasWaited {
+			return fmt.Errorf("close: the member did not shut down within %v", closeLimit)
+		}
+		limit.Reset(time.Second)
 	}
 }
 

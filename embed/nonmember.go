@@ -200,6 +200,7 @@ func (*nonMember) ClusterID() string          { return "" }
 func (*nonMember) Leader() (string, string)   { return anyLeader() }
 func (*nonMember) listens() bool              { return false }
 func (*nonMember) Drain()                     {}
+func (*nonMember) IsMarkingClosed() bool      { return false }
 func (*nonMember) AwaitDrains()               {}
 func (*nonMember) Leave()                     {}
 

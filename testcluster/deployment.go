@@ -208,7 +208,8 @@ func (d *Deployment) Start(zone string) *Instance { return d.start("", zone, d.n
 // StartEphemeral is like Start, but sets embed.Config.Ephemeral. A restart keeps that setting.
 func (d *Deployment) StartEphemeral(zone string) *Instance { return d.start("", zone, d.newDisk(true)) }
 
-// Restart starts a stopped instance again, with the same name and disk but a new address.
+// Restart starts a stopped instance again, with the same name and disk but a new address. With an
+// arbiter, that disk is the default directory: a graceful stop leaves its log only if the next start needs it.
 func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(), old.zone, old.disk) }
 
 // RestartEmpty is like Restart, but with an empty disk.
@@ -222,6 +223,10 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	if slices.ContainsFunc(d.running, func(i *Instance) bool { return i.disk == disk }) {
 		d.tb.Fatalf("testcluster: instance %s is already running", name)
 	}
+	if disk.isRemoved {
+		disk.State, disk.Log = nil, raftlock.NewMemoryStorage()
+	}
+	disk.isDefault, disk.isKept, disk.isRemoved = d.cfg.Arbiter, false, false
 	d.started++
 	if disk.host == "" || !d.keepsAddresses {
 		disk.host = fmt.Sprintf("i%04d", d.started)
@@ -242,7 +247,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 	cfg.Node.Hooks.Clock, cfg.Node.Hooks.Leases = i.warp.Clock(), &d.leases
 	if d.cfg.Arbiter {
 		disk.ephemeral, cfg.Ephemeral, cfg.HasDefaultDirectory = true, true, true
-		cfg.Sign = d.sign
+		cfg.Disk, cfg.Sign = defaultDirectory{disk}, d.sign
 		if d.cfg.WithoutJoin {
 			cfg.Resolve = nil
 		}

@@ -91,6 +91,7 @@ func (i *Instance) close() error {
 	defer cancel()
 	_ = i.port.service.Drain(ctx) // the node fails the calls that are late
 	err := i.core.Close()
+	i.disk.isRemoved = i.disk.isDefault && !i.disk.isKept
 	defer time.AfterFunc(time.Second/2, i.port.cut).Stop()
 	i.port.server.server.GracefulStop()
 	return err

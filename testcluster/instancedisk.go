@@ -13,6 +13,9 @@ type instanceDisk struct {
 	faults  *faults
 	process process // that has the disk now
 
+	// A graceful stop removes a default directory, unless the instance keeps it.
+	isDefault, isKept, isRemoved bool
+
 	ephemeral bool
 	host      string     // that has last used it
 	lives     []lifeFile // of this boot
@@ -28,6 +31,17 @@ func (d *Deployment) newDisk(ephemeral bool) *instanceDisk {
 
 func (d *instanceDisk) Load() ([]byte, error) { return d.State, nil }
 func (d *instanceDisk) Close() error          { return nil }
+
+// defaultDirectory is an instance.ScratchDisk.
+type defaultDirectory struct{ *instanceDisk }
+
+func (d defaultDirectory) IsLost() bool   { return false }
+func (d defaultDirectory) Replace() error { return d.Erase() }
+
+func (d defaultDirectory) Keep() error {
+	d.isKept = true
+	return nil
+}
 
 func (d *instanceDisk) Open() (raftlock.Storage, error) {
 	return newFaultyDisk(d.Log.Reopen(), d.faults, d.process), nil

@@ -46,6 +46,9 @@ type Options struct {
 	Reserved map[string]time.Duration
 	// Leases is what becomes of those in the log.
 	Leases fsm.Fate
+	// Grants, unless it is nil, has those with which the old cluster has stopped, at least Elapsed ago. They go on.
+	Grants  *State
+	Elapsed time.Duration
 	// DryRun only reports. Reading a directory still repairs a torn log, as a start does.
 	DryRun bool
 }
@@ -113,6 +116,7 @@ func (s *State) Successor(name string, self storage.MemberID, o Options) (*State
 	if o.Leases == fsm.InDoubt && next.Table.HeldCount() > 0 {
 		next.Header.Format = max(next.Header.Format, command.Doubts)
 	}
+	next.restoreGrants(&o)
 	fsm.Reserve(next.Table, s.Header.Format, o.Reserved, o.Now.UnixMicro())
 	next.Header.Members, r.Others = vacated(&s.Header.Members, name, self, index)
 	r.Held = next.Table.HeldCount()

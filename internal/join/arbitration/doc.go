@@ -4,12 +4,12 @@
 //	keeper := arbitration.New(cfg, host, life)
 //	keeper.Start(log)
 //	...                              // the instance runs, and its node stops
-//	err := keeper.MarkClosed(readLog)
+//	hasGrants, err := keeper.MarkClosed(readLog)
 //
 // mandate.Machine decides when the keeper visits the arbiter, and what it does there. visit.go tells the machine
 // the situation, and carries its steps out. record.go reads and writes the record, and renewal.go renews it.
 // takeover.go begins a generation, and closing.go ends one, with latemark.go
-// if the arbiter is away. workrow.go saves finished work, and secret.go
+// if the arbiter is away. grants.go passes the held locks from one to the next. workrow.go saves finished work, and secret.go
 // admits newcomers. status.go and log.go tell operators about all of this.
 //
 // The keeper reaches its instance only through Host. The instance reports to the keeper only through the

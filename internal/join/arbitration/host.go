@@ -10,8 +10,6 @@ import (
 	"github.com/raftlock/raftlock/internal/join/liverecovery"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/join/protocol"
-	"github.com/raftlock/raftlock/internal/join/workcopy"
-	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
 
@@ -40,7 +38,7 @@ type Host interface {
 	// or the instance has left. Otherwise the keeper must call FinishTakeover.
 	StopForTakeover() (*Remains, error)
 	// FinishTakeover begins the generation of the record if that was claimed. Otherwise it resumes the node.
-	FinishTakeover(from *Remains, r *mandate.Record, pause fsm.Leases, work *workcopy.Stored, claimed bool) error
+	FinishTakeover(from *Remains, start *Start, claimed bool) error
 	// StartOver erases the log, and forgets the cluster.
 	StartOver() error
 }

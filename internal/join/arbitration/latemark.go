@@ -17,13 +17,16 @@ type MarkFile interface {
 }
 
 // saveLateMark is for the only voter, when the arbiter has not taken its mark.
-func (a *Keeper) saveLateMark(closing mandate.Closing) error {
-	k := a.host.Self()
-	mark, err := mandate.NewLateMark(k.known, k.Generation, closing, startup.RandomID(), a.cfg.Sign)
+func (c *closer) saveLateMark() error {
+	k, closing := c.host.Self(), c.mark
+	if k.known != nil && c.checkRoom(*k.known, c.grants) == nil {
+		closing.Grants = c.grants
+	}
+	mark, err := mandate.NewLateMark(k.known, k.Generation, closing, startup.RandomID(), c.cfg.Sign)
 	if err != nil {
 		return err
 	}
-	return a.cfg.MarkFile.Save(mark)
+	return c.cfg.MarkFile.Save(mark)
 }
 
 // loadLateMark takes the mark of a predecessor. A voter that resumes its log needs none, and is about to void it.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
@@ -22,6 +23,8 @@ func (l Limits) covering(o Limits) Limits {
 type Closed struct {
 	Node  uint64
 	Pause fsm.Leases
+	// Grants, unless it is nil, has those leases themselves. Pause is then for a reader that cannot restore them.
+	Grants *workcopy.Grants
 }
 
 // In the record, leases are stored twice. One key has the longest of all, which is all that builds without
@@ -70,20 +73,21 @@ func (l *Limits) UnmarshalJSON(text []byte) error {
 }
 
 type storedClosed struct {
-	Node   uint64        `json:"node,string"`
-	Pause  time.Duration `json:"pause_ns"`
-	ByName *namedLeases  `json:"by_name,omitempty"`
+	Node   uint64           `json:"node,string"`
+	Pause  time.Duration    `json:"pause_ns"`
+	ByName *namedLeases     `json:"by_name,omitempty"`
+	Grants *workcopy.Grants `json:"grants,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (c Closed) MarshalJSON() ([]byte, error) {
-	return json.Marshal(storedClosed{c.Node, c.Pause.Longest(), namesOf(c.Pause)})
+	return json.Marshal(storedClosed{c.Node, c.Pause.Longest(), namesOf(c.Pause), c.Grants})
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *Closed) UnmarshalJSON(text []byte) error {
 	var s storedClosed
 	err := json.Unmarshal(text, &s)
-	*c = Closed{s.Node, leasesOf(s.Pause, s.ByName)}
+	*c = Closed{s.Node, leasesOf(s.Pause, s.ByName), s.Grants}
 	return err
 }

@@ -1,5 +1,6 @@
 // Package workcopy copies the records of jobs and of Once from the lock table into the arbiter's
-// record, or into rows beside it, so that finished work outlives the last disk.
+// record, or into rows beside it, so that finished work outlives the last disk. At the last graceful stop, it does the
+// same for the grants that are still held: see Grants.
 package workcopy
 
 import (
@@ -112,9 +113,14 @@ func packFirst(records []Record) (kept []Record, packed []byte) {
 }
 
 func pack(records []Record) []byte {
+	text, _ := json.Marshal(records) // strings and numbers: no error
+	return deflate(append(text, '\n'))
+}
+
+func deflate(data []byte) []byte {
 	var packed bytes.Buffer
 	w, _ := flate.NewWriter(&packed, flate.DefaultCompression) // a valid level: no error
-	_ = json.NewEncoder(w).Encode(records)                     // in memory: no error
+	_, _ = w.Write(data)                                       // in memory: no error
 	_ = w.Close()
 	return packed.Bytes()
 }

@@ -26,6 +26,8 @@ type Row struct {
 	Work Copy         `json:"work"`
 	// Complete is an entry as of which the rows had all records. So one that only an older log has was removed.
 	Complete Entry `json:"complete,omitzero"`
+	// Grants is only in a row without records. The next leader removes it.
+	Grants *GrantsPart `json:"grants,omitempty"`
 
 	lacksMAC bool // of one of the reader's secrets
 }

@@ -39,6 +39,7 @@ type storedRow struct {
 	version string
 	written Copy // only its term and index
 	records map[string]storedRecord
+	grants  *GrantsPart
 	bytes   int
 	isDue   bool
 }
@@ -81,7 +82,7 @@ func (s *Rows) Load(number int, version string, data []byte) {
 	}
 	into.written = Copy{Term: row.Work.Term, Index: row.Work.Index}
 	s.complete = later(s.complete, row.Complete)
-	if row.lacksMAC { // a rotation has added a secret, and will drop the old one
+	if row.lacksMAC || row.Grants != nil { // a rotation will drop the old secret; the mark of those grants is gone
 		s.markDue(into)
 	}
 	if s.last == nil || into.written.IsAfter(s.last.written.Term, s.last.written.Index) {
@@ -210,7 +211,7 @@ func (s *Rows) SaveOne(term, index uint64, now command.Time, swap func(Write) (s
 	if isLastDue := len(s.due) == 1; isLastDue {
 		complete = Entry{term, index}
 	}
-	sealed := (&Row{Record: s.record, At: now, Work: work, Complete: complete}).Seal(s.sign)
+	sealed := (&Row{Record: s.record, At: now, Work: work, Complete: complete, Grants: row.grants}).Seal(s.sign)
 	version, err := swap(Write{row.number, row.version, sealed, records})
 	if err == nil {
 		row.version, row.isDue, s.due, s.complete = version, false, s.due[1:], complete

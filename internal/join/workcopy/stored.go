@@ -15,6 +15,7 @@ type Stored struct {
 	record uint64
 	own    Copy
 	rows   []*Row
+	grants []*GrantsPart
 	damage error
 }
 
@@ -24,6 +25,9 @@ func NewStored(record uint64, work Copy) *Stored { return &Stored{record: record
 // Add takes a row, which is nil if it is missing. It ignores one that is another record's, or older than the record's own copy.
 func (s *Stored) Add(data []byte, sign func([]byte) [][]byte) {
 	row, err := OpenRow(data, sign)
+	if row != nil && row.Grants != nil { // the record has their digest, so they need no MAC
+		s.grants = append(s.grants, row.Grants)
+	}
 	if s.own.OtherMACs && errors.Is(err, errOtherMAC) {
 		err = nil
 	}

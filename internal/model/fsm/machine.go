@@ -51,6 +51,9 @@ type Machine interface {
 	// Recovered returns the first table of a cluster that follows a lost one. It has no PauseLock and no
 	// waiters, and its next token is above floor. The exclusive grants that isRecord accepts are no leases, and stay.
 	Recovered(floor int64, leases Fate, isRecord func(lock, owner string, m command.Metadata) bool) Machine
+	// WithGrants returns such a table with the grants of View.Grants, which replace its own locks of the same names.
+	// Each keeps the time that it had left, less elapsed.
+	WithGrants(of Machine, elapsed command.Span) Machine
 
 	// Now is the stamp of the last entry.
 	Now() command.Time
@@ -124,6 +127,8 @@ type View interface {
 	Survey(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool, held *HeldLocks) Survey
 	// Records lists those that Survey leaves out.
 	Records(now command.Time, isRecord func(lock, owner string, m command.Metadata) bool) []Record
+	// Grants returns a table with only the grants that are neither records nor PauseLock. It stops beyond limit.
+	Grants(isRecord func(lock, owner string, m command.Metadata) bool, limit int) (_ Machine, complete bool)
 	// WriteSnapshot writes a snapshot file. It adds the table's own counters to the header.
 	WriteSnapshot(w io.Writer, h snapshot.Header) error
 }

@@ -66,7 +66,7 @@ func simulateGracefulStops(t *testing.T, dice *rand.Rand) {
 		Arbiter: true, WithoutJoin: dice.IntN(4) > 0, Seed: dice.Uint64(), ListAfter: g.upTo(2 * time.Second), UnlistAfter: g.upTo(4 * time.Second),
 	})
 	defer g.running.Wait()
-	g.Arbiter().Delay(2*time.Millisecond + g.upTo(48*time.Millisecond))
+	g.Arbiter().Delay(2*time.Millisecond + g.upTo([]time.Duration{48 * time.Millisecond, 2 * time.Second}[dice.IntN(2)]))
 	for range 3 {
 		start(g.Deployment, max(1+dice.IntN(4)-len(g.Instances()), 0))
 		g.Settle()

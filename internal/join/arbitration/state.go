@@ -23,6 +23,8 @@ type State struct {
 	unreadable  bool // the last read has failed
 	lacksSecret bool // of the cluster whose record it has read last
 
+	readTime time.Duration // of the last read that was answered
+
 	failure      error // of the last visit
 	failingSince time.Time
 	obstacle     error // to a takeover
@@ -54,6 +56,9 @@ func (s State) WasAsked() bool { return s.asked }
 
 // IsUnreadable reports whether the last read of the record has failed.
 func (s State) IsUnreadable() bool { return s.unreadable }
+
+// ReadTime is how long the arbiter has last taken to answer a read.
+func (s State) ReadTime() time.Duration { return s.readTime }
 
 // MetOneWithout notes that the instance has heard another one that knows a cluster, and has no arbiter.
 func (s *State) MetOneWithout() { s.metOneWithout = true }

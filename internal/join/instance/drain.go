@@ -50,19 +50,41 @@ func (in *Instance) AwaitDrains() {
 	if in.servesDrains() {
 		in.log.Info("serving as the last voter until the other instances have finished their work")
 	}
-	for handoverEnds := time.Now().Add(in.cfg.LeaveTimeout); in.life.Ctx.Err() == nil; {
-		switch {
-		case in.servesDrains():
+	in.awaitHandover()
+}
+
+// awaitHandover returns when this instance has no vote, may close as the only voter, or waits in vain.
+func (in *Instance) awaitHandover() {
+	waitsUntil, overtimeEnds := time.Now().Add(in.cfg.LeaveTimeout), time.Now().Add(in.cfg.ArbiterGrace)
+	if !in.currentState().drain.staysAsLastVoter {
+		waitsUntil = time.Time{} // Leave has used that time
+	}
+	for in.life.Ctx.Err() == nil {
+		if in.isLastVoter() {
 			in.stayAsLastVoter()
-			handoverEnds = time.Now().Add(in.cfg.LeaveTimeout)
-		case !in.currentState().drain.staysAsLastVoter, !in.hasSeat(), in.closeAlone():
+		}
+		switch now := time.Now(); {
+		case in.servesDrains():
+			waitsUntil, overtimeEnds = now.Add(in.cfg.LeaveTimeout), now.Add(in.cfg.ArbiterGrace)
+		case !in.hasSeat(), in.currentState().drain.staysAsLastVoter && in.closeAlone():
 			return
-		case time.Now().After(handoverEnds):
-			in.logKeptSeat()
+		case in.isHandingQuorumOver() && now.Before(overtimeEnds):
+			waitsUntil = later(waitsUntil, now.Add(in.reportTimeout())) // that bridges an election between two steps
+		case !in.cfg.Ephemeral:
+			return
+		case now.After(waitsUntil):
+			in.leaveDone.Do(in.logKeptSeat)
 			return
 		}
 		_ = in.life.Pause(in.life.Ctx, in.interval/2) // its error is the loop's condition
 	}
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 // stayAsLastVoter does nothing on a persistent disk, whose vote returns with the next start.

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/raftlock/raftlock/fence"
+	"github.com/raftlock/raftlock/internal/base/proof"
 )
 
 // SQL is like [OpenSQL], but borrows its connections from the application's pool. Prefer OpenSQL,
@@ -118,7 +119,9 @@ func (s *sqlStore) LoadFromPrimary(ctx context.Context) ([]byte, string, Primary
 func (s *sqlStore) load(ctx context.Context, read func(context.Context, *connection, *statements) (row, error)) (row, error) {
 	var r row
 	err := s.do(ctx, "read", func(ctx context.Context, conn *connection, stmts *statements) (err error) {
-		r, err = read(ctx, conn, stmts)
+		if r, err = read(ctx, conn, stmts); err == nil {
+			proof.Tell(ctx, func() proof.Findings { return s.findProof(ctx, conn, stmts, r.version.String) })
+		}
 		return err
 	})
 	if err != nil {
@@ -134,7 +137,7 @@ func (s *sqlStore) load(ctx context.Context, read func(context.Context, *connect
 }
 
 func (s *sqlStore) Swap(ctx context.Context, version string, record []byte) error {
-	w := write{name: s.name, version: version, next: rand.Text(), content: string(record)}
+	w := write{name: s.name, version: version, next: rand.Text(), content: string(record), closes: proof.IsClosing(ctx)}
 	if version == "" && !s.hadRow.Load() {
 		s.sql.Store(nil) // a migration may have added a table since, which instances that start now choose
 	}

@@ -9,6 +9,7 @@ import (
 type write struct {
 	name, content string
 	version, next string
+	closes        bool // see stampClosed
 }
 
 func (w write) run(ctx context.Context, conn *connection, stmts *statements) error {
@@ -28,6 +29,9 @@ func (w write) run(ctx context.Context, conn *connection, stmts *statements) err
 	rows, err := result.RowsAffected()
 	if err == nil && rows == 0 {
 		return ErrConflict
+	}
+	if err == nil && w.closes {
+		w.stampClosed(ctx, conn, stmts)
 	}
 	return err
 }

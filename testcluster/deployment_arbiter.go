@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/internal/base/proof"
 )
 
 // An Arbiter is the in-memory arbiter of a [Deployment], with faults. It is safe for concurrent use.
@@ -27,6 +28,9 @@ type Arbiter struct {
 	requests int
 	primary  int  // counts the restores
 	isSplit  bool // each instance sees another primary
+	// With proves, it vouches for the version of a closing write, as PostgreSQL does, until a restore.
+	proves   bool
+	original string
 	dice     *rand.Rand
 	faults   arbiterFaults
 }
@@ -101,6 +105,7 @@ func (a *Arbiter) backup(newPrimaries int) (restore func()) {
 	return func() {
 		a.change(func() {
 			a.record, a.version, a.work, a.primary = record, version, slices.Clone(work), a.primary+newPrimaries
+			a.original = ""
 		})
 	}
 }
@@ -132,6 +137,9 @@ func (a arbiterRecord) Swap(ctx context.Context, version string, record []byte) 
 	}
 	a.writes++
 	a.record, a.version = slices.Clone(record), strconv.Itoa(a.writes)
+	if a.proves && proof.IsClosing(ctx) {
+		a.original = a.version
+	}
 	return nil
 }
 
@@ -178,6 +186,7 @@ func (l arbiterLink) LoadFromPrimary(ctx context.Context) (record []byte, versio
 	l.change(func() {
 		record, version = slices.Clone(l.record), l.version
 		from = arbiter.Primary{ID: strconv.Itoa(l.primary)}
+		proof.Tell(ctx, func() proof.Findings { return proof.Findings{ClosedVersion: l.original} })
 		if l.isSplit {
 			from.ID += fmt.Sprintf("/%p", l.from)
 		}

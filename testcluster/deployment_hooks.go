@@ -19,6 +19,12 @@ type deploymentHooks struct{ *Deployment }
 
 func (d deploymentHooks) HidePrimary() { d.hidesPrimary = true }
 
+func (d deploymentHooks) HideRows() {
+	d.openStore = func() arbiter.PrimaryStore { return bucket{d.arbiter.Store(), d.arbiter} }
+}
+
+func (d deploymentHooks) ProveClosedRecords() { d.arbiter.change(func() { d.arbiter.proves = true }) }
+
 func (d deploymentHooks) KeepLifeFiles() { d.keepsLives = true }
 
 func (d deploymentHooks) UseSettings(clusterName, text string) {

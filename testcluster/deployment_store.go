@@ -3,6 +3,8 @@ package testcluster
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strconv"
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/join/instance"
@@ -45,4 +47,19 @@ func (l storeLink) LoadFromPrimary(ctx context.Context) (record []byte, version 
 
 func (l storeLink) Swap(ctx context.Context, version string, record []byte) error {
 	return l.way.write(ctx, func(ctx context.Context) error { return l.store.Swap(ctx, version, record) })
+}
+
+// bucket is the arbiter in memory without its rows.
+type bucket struct {
+	arbiter.Store
+	of *Arbiter
+}
+
+func (b bucket) Describe() arbiter.Description {
+	return arbiter.Description{Location: "memory", KeepsSecrets: true}
+}
+
+func (b bucket) LoadFromPrimary(ctx context.Context) (record []byte, version string, from arbiter.Primary, _ error) {
+	b.of.change(func() { record, version, from.ID = slices.Clone(b.of.record), b.of.version, strconv.Itoa(b.of.primary) })
+	return record, version, from, ctx.Err()
 }

@@ -78,7 +78,7 @@ var unlinked = map[string][]string{
 }
 
 // leaves are what fence shares with client and arbiter. What they link counts as linked by fence.
-var leaves = []string{module + "/internal/base/grantinfo", module + "/internal/base/dbsupport"}
+var leaves = []string{module + "/internal/base/grantinfo", module + "/internal/base/dbsupport", module + "/internal/base/proof"}
 
 func TestHeavyModulesAreNotLinked(t *testing.T) {
 	t.Chdir(moduleRoot)

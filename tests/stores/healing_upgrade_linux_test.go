@@ -2,6 +2,7 @@ package stores_test
 
 import (
 	"flag"
+	"fmt"
 	"testing"
 	"time"
 )
@@ -21,6 +22,7 @@ func TestArbiterUpgrade(t *testing.T) {
 		{name: "three with a generated secret", run: generated(3)},
 		{name: "two with a generated secret", run: generated(2)},
 		{name: "one with a generated secret", run: generated(1)},
+		{name: "stops with held locks", run: stopWithHeldLocks},
 	})
 }
 
@@ -62,6 +64,29 @@ func upgradeAndRollBack(f *fleet, n int) {
 	work.checkNothingIsRepeated()
 	if runs := f.events.find(paused.Add(time.Second), "", "ran", "idle"); len(runs) > 0 {
 		f.t.Errorf("the paused job has run: %v", runs)
+	}
+}
+
+// stopWithHeldLocks stops the only instance while a remote program holds a lock, and starts the other build or the same.
+// Only this build passes that lock on. In either direction, the fleet checks that it gets no second holder.
+func stopWithHeldLocks(f *fleet) {
+	own := f.program
+	f.withoutJoin, f.program = true, *releasedService
+	f.firstStart(1)
+	for n, next := range []string{own, own, *releasedService} {
+		lock, isKept := fmt.Sprint("order/", n), f.program == own && next == own
+		f.remote.tell("hold-long " + lock)
+		before := f.awaitEvent(time.Time{}, f.remote.name, "holds", lock)
+		f.stop(f.instances()...)
+		f.program = next
+		stopped, successor := time.Now(), f.start(1)[0]
+		successor.tell("hold " + lock)
+		f.serves(successor, "a stop with a held lock", stopped, 10*time.Second+2*f.ttl)
+		after := f.awaitEvent(stopped.Add(2*f.ttl+5*time.Second), "", "holds", lock)
+		if (after.number == before.number) != isKept {
+			f.t.Errorf("%v has become %v; want it kept: %v", before, after, isKept)
+		}
+		f.ask("rest", "rests", f.remote, successor)
 	}
 }
 

@@ -10,7 +10,7 @@
 // the situation, and carries its steps out. record.go reads and writes the record, and renewal.go renews it.
 // takeover.go begins a generation, and closing.go ends one, with latemark.go
 // if the arbiter is away. grants.go passes the held locks from one to the next. workrow.go saves finished work, and secret.go
-// admits newcomers. status.go and log.go tell operators about all of this.
+// admits newcomers. proof.go spares a start its wait. status.go and log.go tell operators about all of this.
 //
 // The keeper reaches its instance only through Host. The instance reports to the keeper only through the
 // events of State.

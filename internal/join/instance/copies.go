@@ -33,6 +33,7 @@ func (in *Instance) lookForOriginal(lastAddress string) {
 		}
 	})
 	in.hurry()
+	in.keeper.Ask()
 }
 
 // process describes this run of the instance.

@@ -80,7 +80,7 @@ func TestRecordOfVersion1(t *testing.T) {
 	want := &Record{
 		ID: 11, Cluster: 1<<63 + 12, ClusterName: "raftlock", Generation: 1_800_000_000_000_013, Sequence: 14, Writer: "10.0.0.1:7101", Nonce: 15,
 		Tokens: 1_800_000_000_000_016, Current: usualLimits, Longest: limitsOf(2*time.Minute, time.Hour),
-		Pair: Pair{17, 18}, Closed: Closed{19, fsm.Leases{Others: time.Second}}, Off: true,
+		Pair: Pair{17, 18}, Closed: Closed{Node: 19, Pause: fsm.Leases{Others: time.Second}}, Off: true,
 		Began: Takeover{Reason: Abandoned, Instance: "billing-1", At: time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC), Pause: 20 * time.Second, FromLog: true},
 		Work: workcopy.Copy{Term: 21, Index: 22, LeftOut: 23, Records: []workcopy.Record{
 			{Lock: "report <ü>:done", Owner: "web-1", Token: 24, Left: time.Hour, Metadata: map[string]string{input.UntilKey: "2027-01-03T00:00:00.000Z"}},
@@ -158,7 +158,7 @@ func TestLargestRecordFitsEveryStore(t *testing.T) {
 	for range 5000 {
 		records = append(records, fsm.Record{Lock: rand.Text() + ":done"})
 	}
-	r.Current, r.Closed = r.Longest, Closed{1, r.Longest.TTL}
+	r.Current, r.Closed = r.Longest, Closed{Node: 1, Pause: r.Longest.TTL}
 	r.Work, _, _ = workcopy.Of(1, 1, records)
 	r.Written = NewStamp(strings.Repeat("<", 64), strings.Repeat("<", 64))
 	countOf(r.Written.Primary, time.Hour)(r)

@@ -13,6 +13,10 @@ import (
 type DeploymentHooks interface {
 	// HidePrimary gives the instances that start from now on a store that does not tell its primary.
 	HidePrimary()
+	// HideRows gives them one that tells its primary, but has no rows for finished work, like a bucket or a Lease.
+	HideRows()
+	// ProveClosedRecords makes the arbiter vouch for a closing write, as PostgreSQL does.
+	ProveClosedRecords()
 	// KeepLifeFiles gives the instances that start from now on a file that proves their end. So Restart
 	// after Kill releases their leads, although the test's goroutines under those go on.
 	KeepLifeFiles()

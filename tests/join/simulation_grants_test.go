@@ -1,0 +1,194 @@
+package join
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+	"github.com/raftlock/raftlock/testcluster"
+)
+
+// Remote programs hold locks while instances stop and start in any order. A start follows the last stop within 15 s.
+func TestSimulationOfStopsWithHolders(t *testing.T) { simulateHolders(t, false) }
+
+// The same with crashes, failovers and restores. Holders may lose their locks, but no lock gets two.
+func TestSimulationOfStopsAndFaultsWithHolders(t *testing.T) { simulateHolders(t, true) }
+
+func simulateHolders(t *testing.T, withFaults bool) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Raced(1, 3)) {
+		seed := testsize.FirstSeed() + uint64(i)
+		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				h := newHolders(t, seed, withFaults)
+				defer h.stop()
+				for range 8 {
+					h.step()
+				}
+				h.checkProgress()
+			})
+		})
+	}
+}
+
+type holders struct {
+	*site
+	dice       *rand.Rand
+	withFaults bool
+	stopped    []*testcluster.Instance // whose places are free for a restart
+	backups    []func()
+	stop       func()
+
+	mu     sync.Mutex
+	held   map[string]*client.Held
+	grants int
+}
+
+func newHolders(t *testing.T, seed uint64, withFaults bool) *holders {
+	h := &holders{dice: rand.New(rand.NewPCG(seed, 0)), withFaults: withFaults, held: map[string]*client.Held{}}
+	cfg := testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: h.dice.IntN(4) > 0, Seed: seed}
+	if withFaults { // a failover may lose the write that has recorded a longer TTL
+		cfg.Limits.DefaultTTL = h.ttl()
+	}
+	h.site = newSite(t, cfg)
+	hooks := clusterhooks.OfDeployment(h.Deployment)
+	switch seed % 3 { // otherwise, it is like MySQL
+	case 0:
+		hooks.ProveClosedRecords() // like PostgreSQL
+	case 1:
+		hooks.HideRows() // like a bucket or a Lease
+	}
+	h.Arbiter().Delay(h.upTo(100 * time.Millisecond))
+	start(h.Deployment, 1+h.dice.IntN(3))
+	h.Settle()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var all sync.WaitGroup
+	for program := range 2 {
+		remote := h.Dial()
+		for lock := range 3 {
+			dice := rand.New(rand.NewPCG(seed, uint64(1+3*program+lock)))
+			all.Go(func() { h.work(ctx, remote, fmt.Sprint("lock/", lock), dice) })
+		}
+	}
+	h.stop = func() {
+		cancel()
+		all.Wait()
+	}
+	return h
+}
+
+func (h *holders) ttl() time.Duration {
+	if h.withFaults {
+		return 40 * time.Second
+	}
+	return 2 * time.Minute
+}
+
+func (h *holders) upTo(d time.Duration) time.Duration { return time.Duration(h.dice.Int64N(int64(d))) }
+
+// work takes one lock again and again.
+func (h *holders) work(ctx context.Context, remote client.Client, lock string, dice *rand.Rand) {
+	for ctx.Err() == nil {
+		held, err := client.Hold(ctx, remote, lock, client.WithTTL(h.ttl()), client.WithWait(time.Minute))
+		if err != nil {
+			time.Sleep(time.Second)
+			continue
+		}
+		h.enter(lock, held)
+		select {
+		case <-time.After(time.Duration(dice.Int64N(int64(h.ttl())))):
+		case <-held.Context().Done():
+		case <-ctx.Done():
+		}
+		if err := held.Err(); err != nil && !h.withFaults {
+			h.t.Errorf("%s is lost: %v", lock, err)
+		}
+		_ = held.Release(ctx) // the client repeats it
+	}
+}
+
+func (h *holders) enter(lock string, held *client.Held) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if other := h.held[lock]; other != nil && (other.Err() == nil || other.Token() >= held.Token()) {
+		h.t.Errorf("%s has token %d after %d, whose holder has seen %v", lock, held.Token(), other.Token(), other.Err())
+	}
+	h.held[lock] = held
+	h.grants++
+}
+
+// step ends some instances or all, and starts others meanwhile or afterwards.
+func (h *holders) step() {
+	time.Sleep(h.upTo([]time.Duration{2 * time.Second, 20 * time.Second}[h.dice.IntN(2)]))
+	ending := h.Instances()
+	h.dice.Shuffle(len(ending), func(a, b int) { ending[a], ending[b] = ending[b], ending[a] })
+	if h.dice.IntN(3) == 0 {
+		ending = ending[:1+h.dice.IntN(len(ending))]
+	}
+	fault := -1
+	if h.withFaults {
+		fault = h.dice.IntN(6)
+	}
+	h.t.Logf("%s %d of %d end; fault %d", time.Now().Format("04:05.000"), len(ending), len(h.Instances()), fault)
+	if fault == 0 {
+		h.Kill(ending...)
+	} else {
+		ended := h.BeginStop(ending...)
+		if h.dice.IntN(3) == 0 {
+			time.Sleep(h.upTo(5 * time.Second))
+			h.startSome()
+		}
+		ended()
+	}
+	h.stopped = append(h.stopped, ending...)
+	if fault == 1 && len(h.backups) > 0 { // a failover that loses writes, or the restore of a dump
+		h.backups[h.dice.IntN(len(h.backups))]()
+	}
+	if fault >= 1 && fault <= 3 {
+		h.backups = []func(){h.Arbiter().Backup()} // each one is restored once, as a primary of its own
+	}
+	if len(h.Instances()) == 0 {
+		time.Sleep(h.upTo(15 * time.Second))
+		h.startSome()
+	}
+	h.getsReady(h.Instances()[0])
+}
+
+func (h *holders) startSome() {
+	for range 1 + h.dice.IntN(2) {
+		if len(h.stopped) == 0 || h.dice.IntN(2) == 0 {
+			h.Start("")
+			continue
+		}
+		i := h.dice.IntN(len(h.stopped))
+		h.Restart(h.stopped[i])
+		h.stopped = append(h.stopped[:i], h.stopped[i+1:]...)
+	}
+}
+
+func (h *holders) checkProgress() {
+	limit := 15 * time.Second
+	if h.withFaults {
+		limit = healTime + h.ttl()
+	}
+	h.grantsWithin(limit, h.Instances()[0].Client())
+	h.mu.Lock()
+	before := h.grants
+	h.mu.Unlock()
+	for begun, granted := time.Now(), false; !granted; time.Sleep(time.Second) {
+		h.mu.Lock()
+		granted = h.grants > before
+		h.mu.Unlock()
+		if time.Since(begun) > 2*h.ttl() {
+			h.t.Fatal("the remote programs get no more locks")
+		}
+	}
+}

@@ -1,6 +1,9 @@
 package arbitration
 
 import (
+	"errors"
+
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/base/presence"
 	"github.com/raftlock/raftlock/internal/base/proof"
 )
@@ -14,9 +17,16 @@ func (a *Keeper) needsNoRepair(found proof.Findings, version string) bool {
 	return version != "" && found.ClosedVersion == version
 }
 
-// markPresence comes before each write that may give a mandate. Only such an instance could repair the record.
-func (a *Keeper) markPresence() {
-	if a.database.File != "" {
-		a.presence.Set(a.database.File, a.database.Name)
+// whilePresent makes a write that may give a mandate. Only an instance that has made one could repair the record,
+// so instances that start together do not make each other wait.
+func (a *Keeper) whilePresent(write func() error) error {
+	if a.database.File == "" {
+		return write()
 	}
+	a.presence.Set(a.database.File, a.database.Name)
+	err := write()
+	if a.mayHaveWritten = a.mayHaveWritten || !errors.Is(err, arbiter.ErrConflict); !a.mayHaveWritten {
+		a.presence.Clear()
+	}
+	return err
 }

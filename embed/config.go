@@ -116,8 +116,9 @@ type Config struct {
 	Voters int
 	// VoterGrace is how long a voter may be unreachable before it is replaced. The default is 10 s.
 	VoterGrace time.Duration
-	// LeaveTimeout is the longest time that Close waits for another instance to replace this one as
-	// a voter. The default is 20 s.
+	// LeaveTimeout is how long Close waits for another instance to replace this one as a voter. The
+	// default is 20 s. If a slow arbiter delays a handover, and this voter's end would take the
+	// quorum, Close waits on for up to ArbiterGrace.
 	LeaveTimeout time.Duration
 	// AdvertisePeer is the address at which other instances reach this one. The default is the
 	// listen address, or the local IP address that is used to reach the others. With SQLite it is loopback.

@@ -160,6 +160,8 @@
 // would exceed 256 bytes. A takeover reads the record's own copy, if it has one, and all rows that are newer
 // than that.
 //
+// In PostgreSQL, the version of a closing write ends with @ and a stamp (arbiter/proof.go). Any other text is opaque.
+//
 // The record and the rows escape all characters beyond ASCII, so that no encoding of a database refuses them.
 // See internal/join/workcopy/testdata/row-version1-ascii.json. Readers also accept plain UTF-8.
 //
@@ -168,6 +170,11 @@
 //   - `by_name`, in the record's `current`, `longest` and `closed`: The long TTLs of single locks, with its own
 //     `version`, 1. The key beside it has the longest of all, so a writer that drops `by_name` leaves one safe
 //     bound.
+//   - closed.grants, in the record: The grants that were held at the stop, with its own `version`, 1. `packed` is a
+//     snapshot with only those, compressed with DEFLATE, and `pause_ns` the rest of a recovery pause. If `sha256`
+//     replaces `packed`, the parts are in rows, each under the key `grants` with that digest and its `number`. The
+//     mark's own pause covers them all, so a reader that ignores or drops this key waits for them. See
+//     internal/join/mandate/testdata/grants-version1.json, and grants-version1-rows.json beside it.
 //   - `stamp`, in the record: The `primary` that answered the read before this write, and the writer's `host`.
 //     It has its own `version`, 1.
 //   - `count`, in the record: For how long waiting instances have seen this write without a renewal

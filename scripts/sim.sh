@@ -3,7 +3,7 @@
 # Simulates SEEDS clusters of replicas, in two halves at once, and a tenth as many of the whole
 # stack. For each 25 seeds, one deployment has an arbiter, mostly without Join; it costs three times
 # as much as one with Join alone, which gets one in 80. Readmit and package group get one in 40,
-# graceful stops one in 10, and stops with remote holders one in 50, with and without faults.
+# graceful stops one in 10, and stops with remote holders one in 40, with and without faults.
 # The seeds begin at RAFTLOCK_TEST_SEED, or at 1.
 # With RAFTLOCK_SIM_FOR=1h, each simulation goes on for an hour.
 set -euo pipefail
@@ -45,7 +45,7 @@ simulate stack bin/stack.test $(((seeds + 9) / 10)) '^TestSimulation$' || status
 simulate readmit bin/stack.test $(((seeds + 39) / 40)) '^TestSimulationWithReadmit$' || status=1
 RAFTLOCK_SIM_SEED=$first simulate 1 bin/replicas.test "$half" '^TestSimulation$' || status=1
 simulate graceful bin/join.test $(((seeds + 9) / 10)) '^TestSimulationOfGracefulStops$' || status=1
-simulate holders bin/join.test $(((seeds + 49) / 50)) '^TestSimulationOfStops.*WithHolders$' || status=1
+simulate holders bin/join.test $(((seeds + 39) / 40)) '^TestSimulationOfStops.*WithHolders$' || status=1
 simulate join bin/join.test $(((seeds + 79) / 80)) '^TestSimulation$' || status=1
 wait $! || status=1
 wait "$arbiter" || status=1

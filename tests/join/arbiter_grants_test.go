@@ -91,14 +91,14 @@ func (s *site) getsReady(i *testcluster.Instance) {
 }
 
 func TestGrantsOutliveTheLastInstance(t *testing.T) {
-	for instances := 1; instances <= testsize.Raced(1, 4); instances++ {
+	for _, instances := range testsize.Pick([]int{2}, []int{1, 2, 3, 4}) {
 		onBothStores(t, instances, func(t *testing.T, s *site) {
 			orders := s.acquireMany(40)
 			labelled := s.acquire(client.AcquireRequest{LockID: "report", Metadata: map[string]string{"page": "7 <ü>"}})
 			permit := client.AcquireRequest{LockID: "pool", Weight: 2, Limit: 5}
 			shares := []*client.Lock{s.acquire(permit), s.acquire(permit)}
-			renewed := s.hold(s.remote, "renewed", 2*time.Minute)
-			time.Sleep(4 * time.Minute)
+			renewed := s.hold(s.remote, "renewed", time.Minute)
+			time.Sleep(2 * time.Minute)
 
 			s.moveElsewhere()
 			s.moveElsewhere()
@@ -110,7 +110,7 @@ func TestGrantsOutliveTheLastInstance(t *testing.T) {
 			if info.Version != labelled.Version || !maps.Equal(info.Metadata, labelled.Metadata) || !info.AcquiredAt.Equal(labelled.AcquiredAt) {
 				t.Errorf("%+v has become %+v", labelled, info)
 			}
-			if info.ExpiresAt.Before(labelled.ExpiresAt) || info.ExpiresAt.After(labelled.ExpiresAt.Add(2*time.Minute)) {
+			if info.ExpiresAt.Before(labelled.ExpiresAt) || info.ExpiresAt.After(labelled.ExpiresAt.Add(90*time.Second)) {
 				t.Errorf("its end has moved from %v to %v", labelled.ExpiresAt, info.ExpiresAt)
 			}
 			permit.ClientID, permit.RequestID = "other", "r"
@@ -122,7 +122,7 @@ func TestGrantsOutliveTheLastInstance(t *testing.T) {
 				s.release(l)
 			}
 			s.awaitLock(s.remote, "pool", 0)
-			if time.Sleep(2 * time.Minute); renewed.Err() != nil {
+			if time.Sleep(time.Minute); renewed.Err() != nil {
 				t.Errorf("a holder has lost its lock: %v", renewed.Err())
 			}
 		})

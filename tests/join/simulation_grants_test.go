@@ -16,13 +16,15 @@ import (
 )
 
 // Remote programs hold locks while instances stop and start in any order. A start follows the last stop within 15 s.
-func TestSimulationOfStopsWithHolders(t *testing.T) { simulateHolders(t, false) }
+func TestSimulationOfStopsWithHolders(t *testing.T) {
+	simulateHolders(t, false)
+}
 
 // The same with crashes, failovers and restores. Holders may lose their locks, but no lock gets two.
 func TestSimulationOfStopsAndFaultsWithHolders(t *testing.T) { simulateHolders(t, true) }
 
 func simulateHolders(t *testing.T, withFaults bool) {
-	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Raced(1, 3)) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Pick(1, 30)) {
 		seed := testsize.FirstSeed() + uint64(i)
 		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
 			t.Parallel()

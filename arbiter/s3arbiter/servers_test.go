@@ -102,7 +102,7 @@ func leavesFewVersions(t *testing.T, client *s3.Client) {
 }
 
 func testPolicies(t *testing.T, client *s3.Client) {
-	const rule = `{"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:%[1]sObject"], "Resource": ["arn:aws:s3:::uploads/%[1]s/*"]}`
+	const rule = `{"Effect": "Allow", "Principal": "*", "Action": ["s3:%[1]sObject"], "Resource": ["arn:aws:s3:::uploads/%[1]s/*"]}`
 	policy := `{"Version": "2012-10-17", "Statement": [` + fmt.Sprintf(rule, "Get") + "," + fmt.Sprintf(rule, "Put") + "," + fmt.Sprintf(rule, "Delete") + "]}"
 	_, err := client.PutBucketPolicy(t.Context(), &s3.PutBucketPolicyInput{Bucket: new(s3test.Bucket), Policy: &policy})
 	must(t, err)
@@ -110,6 +110,11 @@ func testPolicies(t *testing.T, client *s3.Client) {
 		if version := renew(t, s3arbiter.New(client, s3test.Bucket, key), 2); strings.HasPrefix(version, arbiter.PublicPrefix) != want {
 			t.Errorf("%s has the version %s", key, version)
 		}
+	}
+	_, err = client.PutObject(t.Context(), &s3.PutObjectInput{Bucket: new(s3test.Bucket), Key: new("Put/other")}, func(o *s3.Options) { o.Credentials = nil })
+	if err != nil { // SeaweedFS lets no stranger write, whatever the policy says
+		renew(t, s3arbiter.New(client, s3test.Bucket, "Put/record"), 1)
+		return
 	}
 	wantFailure(t, s3arbiter.New(client, s3test.Bucket, "Put/record"), "deny anonymous writes")
 	wantFailure(t, s3arbiter.New(client, s3test.Bucket, "Delete/record"), "deny anonymous writes")

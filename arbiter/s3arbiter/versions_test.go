@@ -39,6 +39,7 @@ func (s *site) wantVersions(most, warnings int) {
 
 // Three replicas write every 1.7 s. One of them restarts each hour, and some answers are lost.
 func TestDayLeavesAHandfulOfVersions(t *testing.T) {
+	t.Parallel()
 	inSiteWith(t, "", versioning, func(t *testing.T, s *site) {
 		var requests atomic.Int64
 		s.Intercept(func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {

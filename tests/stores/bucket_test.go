@@ -212,3 +212,23 @@ func TestRequestsOfAJob(t *testing.T) {
 		}
 	})
 }
+
+// The leader writes as often as the bucket allows. The followers still need their turns.
+func TestLongBusyClusterAtOneWriteASecond(t *testing.T) {
+	testsize.LongOnly(t)
+	synctest.Test(t, func(t *testing.T) {
+		o := newOutage(t, recordIn(&s3test.Fake{Habits: s3test.Habits{WriteGap: time.Second}}), "")
+		o.start(3)
+		o.Settle()
+		done := 0
+		for end := time.Now().Add(90 * time.Second); time.Now().Before(end); done++ {
+			_, err := client.Once(t.Context(), o.Instances()[0].Client(), fmt.Sprint("invoice/", done), time.Hour, func(context.Context, int64) error { return nil })
+			must(t, err)
+		}
+		t.Logf("%d calls of Once", done)
+		o.Kill(o.Instances()[0])
+		if done < 30 || !o.grantsWithin(5*time.Second) {
+			t.Errorf("after %d calls of Once and a crash, no lock is granted", done)
+		}
+	})
+}

@@ -18,7 +18,7 @@ const (
 	refusesValidWrite      = "the server refuses a valid conditional write; " + needsConditionalWrites
 	needsPermissions       = "allow s3:GetObject and s3:PutObject for the arbiter's key and for that key with " + checkSuffix +
 		", and s3:ListBucket for the bucket, without which a missing object is refused, too"
-	googleHasNoConditions = "Google Cloud Storage's S3 interface has no If-Match or If-None-Match for writes, so a lock could get two holders; " +
+	googleHasNoConditions = "the S3 interface of Google Cloud Storage has no If-Match or If-None-Match for writes, so a lock could get two holders; " +
 		"use a SQL database or a Kubernetes Lease as the arbiter"
 )
 

@@ -314,3 +314,37 @@ func TestVoterOutstaysLeaveTimeoutRatherThanTakeTheQuorum(t *testing.T) {
 		}
 	})
 }
+
+func TestLastVoterBeginsNoHandoverForWhichItLacksTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true})
+		old := s.Start("")
+		s.Settle()
+		s.Arbiter().Delay(1800 * time.Millisecond)
+		time.Sleep(10 * time.Second)
+		begun, stopped := time.Now(), s.BeginStop(old)
+		next := s.Start("")
+		if stopped(); time.Since(begun) > 20*time.Second {
+			t.Errorf("the stop has taken %v", time.Since(begun))
+		}
+		s.grantsWithin(arbiterGrace, next.Client())
+		s.beganBy(mandate.WasClosed)
+	})
+}
+
+func TestOnlyAVouchedMarkSparesTheWait(t *testing.T) {
+	for _, isPutBack := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true})
+			hooks := clusterhooks.OfDeployment(s.Deployment)
+			hooks.ProveClosedRecords()
+			s.Start("")
+			if s.Stop(s.Settle()...); isPutBack {
+				hooks.SnapshotArbiter()()
+			}
+			if took := s.grantsWithin(arbiterGrace, s.Start("").Client()); (took > 4*time.Second) != isPutBack {
+				t.Errorf("put back: %v; the start has taken %v", isPutBack, took)
+			}
+		})
+	}
+}

@@ -79,8 +79,8 @@ func TestOnlyVoterDoesNotWaitForHeldLocks(t *testing.T) {
 			}
 			next := s.RestartEmpty(old)
 			s.grantsWithin(8*time.Second, next.Client())
-			if s.awaitLock(next.Client(), "held", usualTTL); held.Err() == nil {
-				t.Error("two holders")
+			if err := client.Do(t.Context(), next.Client(), "held", doNothing, client.WithWait(usualTTL)); err == nil || held.Err() != nil {
+				t.Errorf("another caller has got %v, and the holder %v", err, held.Err())
 			}
 		})
 	}

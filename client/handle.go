@@ -219,6 +219,11 @@ func (h *lockHandle) acquire(ctx context.Context, ttl time.Duration, wait bool) 
 			old.discard(ctx, holdPause)
 		}
 	}
+	return h.request(ctx, ttl, wait)
+}
+
+// request asks the cluster. A wait starts over after a missed grant, and in an outage.
+func (h *lockHandle) request(ctx context.Context, ttl time.Duration, wait bool) (*holder, error) {
 	var warned time.Time
 	for begun := h.Clock().Now(); ; {
 		k := newPending(h.client, &AcquireRequest{LockID: h.lockID, ClientID: h.clientID, TTL: ttl, Wait: wait}, false)

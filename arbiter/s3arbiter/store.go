@@ -117,7 +117,9 @@ func (s *store) Swap(ctx context.Context, version string, record []byte) error {
 		case err != nil:
 			return err
 		case w.failed != nil && bytes.Equal(current.content, record):
-			s.versions.discard(s.key, w.replaces)
+			if current.versionID != w.replaces { // otherwise the object has had this content before
+				s.versions.discard(s.key, w.replaces)
+			}
 			return nil
 		case current.etag != w.etag:
 			return fmt.Errorf("write %v: %w", s, w.overtakenBy(current))

@@ -123,6 +123,15 @@ func TestCurrentVersionIsNeverDeleted(t *testing.T) {
 		synctest.Wait()
 		s.want("first")
 	})
+	inSiteWith(t, "after a failed write of the same content", versioning, func(t *testing.T, s *site) {
+		s.onNextWrite(func(w http.ResponseWriter, _ *http.Request, _ http.HandlerFunc) error {
+			s3test.Refuse(w, http.StatusInternalServerError, "InternalError")
+			return nil
+		})
+		must(t, s.store.Swap(t.Context(), s.version, []byte("first")))
+		synctest.Wait()
+		s.want("first")
+	})
 	inSiteWith(t, "while versioning is suspended", versioning, func(t *testing.T, s *site) {
 		s.Intercept(func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {
 			if r.URL.Query().Has("versionId") {

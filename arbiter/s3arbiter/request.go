@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"net/http/httptrace"
 	"slices"
 	"sync/atomic"
@@ -29,12 +30,25 @@ const (
 	defaultPatience = 15 * time.Second
 )
 
-// ownClient is the service's client with the store's retry policy. With the SDK's own HTTP client, it also
-// has its own connections. So the store neither waits behind the service's uploads, nor closes their connection.
-func ownClient(client *s3.Client) *s3.Client {
+// ownHTTPClient has the settings of the SDK's HTTP client, but its own connections. So the store neither waits behind
+// the service's uploads, nor closes their connection. It follows no redirect, which would take a probe to another server.
+// It is nil for any other kind of client.
+func ownHTTPClient(client *s3.Client) *http.Client {
+	shared, ok := client.Options().HTTPClient.(*awshttp.BuildableClient)
+	if !ok {
+		return nil
+	}
+	return &http.Client{
+		Transport: shared.GetTransport(), Timeout: shared.GetTimeout(),
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+}
+
+// ownClient is the service's client with the store's retry policy, and with its connections unless those are nil.
+func ownClient(client *s3.Client, connections *http.Client) *s3.Client {
 	return s3.New(client.Options(), func(o *s3.Options) {
-		if shared, ok := o.HTTPClient.(*awshttp.BuildableClient); ok {
-			o.HTTPClient = shared.WithTransportOptions()
+		if connections != nil {
+			o.HTTPClient = connections
 		}
 		o.Retryer, o.RetryMaxAttempts = quickRetries(), 0
 		o.DisableLogOutputChecksumValidationSkipped = true // it would log each read from a server that sends no checksum

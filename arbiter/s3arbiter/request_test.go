@@ -3,6 +3,8 @@ package s3arbiter_test
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -123,4 +125,33 @@ func TestConnectionIsLeftAfterATimeout(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCloseEndsTheStoresOwnConnections(t *testing.T) {
+	var open atomic.Int32
+	server := httptest.NewUnstartedServer(new(s3test.Fake))
+	server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		open.Add(map[http.ConnState]int32{http.StateNew: 1, http.StateClosed: -1}[state])
+	}
+	server.Start()
+	defer server.Close()
+	store := s3arbiter.New(newClient(server.URL, nil), s3test.Bucket, key)
+	for start := range 2 { // a later member may use the same store
+		must(t, store.Swap(t.Context(), renew(t, store, 0), []byte{'a' + byte(start)}))
+		must(t, store.(io.Closer).Close())
+		for begun := time.Now(); open.Load() > 0; time.Sleep(time.Millisecond) {
+			if time.Since(begun) > 30*time.Second {
+				t.Fatalf("%d connections are still open", open.Load())
+			}
+		}
+	}
+}
+
+// Amazon's redirect to another region has no Location.
+func TestWrongRegionIsNamedOnTheStoresOwnConnections(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		s3test.Refuse(w, http.StatusMovedPermanently, "PermanentRedirect")
+	}))
+	defer server.Close()
+	wantFailure(t, s3arbiter.New(newClient(server.URL, nil), s3test.Bucket, key), "the wrong region")
 }

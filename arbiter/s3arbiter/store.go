@@ -33,7 +33,8 @@ import (
 func New(client *s3.Client, bucket, key string) arbiter.Store {
 	s := &store{bucket: strings.Clone(bucket), key: strings.Clone(key), checking: make(chan struct{}, 1)}
 	if client != nil {
-		s.client = ownClient(client)
+		s.connections = ownHTTPClient(client)
+		s.client = ownClient(client, s.connections)
 	}
 	s.description, s.versions.store = s.describe(), s
 	return s
@@ -41,6 +42,7 @@ func New(client *s3.Client, bucket, key string) arbiter.Store {
 
 type store struct {
 	client      *s3.Client
+	connections *http.Client // nil if they are the service's
 	bucket, key string
 	description arbiter.Description
 	versions    versionCleaner
@@ -59,9 +61,12 @@ func (s *store) Describe() arbiter.Description {
 	return d
 }
 
-// Close ends the deletions. A member that starts with this store later probes the bucket's policy again.
+// Close ends the deletions and the store's own connections. A member that starts with this store later probes the bucket's policy again.
 func (s *store) Close() error {
 	s.versions.drain()
+	if s.connections != nil {
+		s.connections.CloseIdleConnections()
+	}
 	s.exposure.Store(int32(unprobed))
 	return nil
 }

@@ -3,6 +3,7 @@ package s3arbiter_test
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -93,6 +94,27 @@ func TestProbeNeedsAClearAnswer(t *testing.T) {
 				t.Errorf("the version is %s", version)
 			}
 		})
+	}
+}
+
+func TestProbeFollowsNoRedirect(t *testing.T) {
+	login := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("another server gets %s %v", r.Method, r.URL)
+	}))
+	defer login.Close()
+	bucket := new(s3test.Fake)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isOfAStranger(r) {
+			http.Redirect(w, r, login.URL, http.StatusTemporaryRedirect)
+		} else {
+			bucket.ServeHTTP(w, r)
+		}
+	}))
+	defer server.Close()
+	store := s3arbiter.New(newClient(server.URL, nil), s3test.Bucket, key)
+	must(t, store.Swap(t.Context(), "", []byte("first")))
+	if version := renew(t, store, 0); strings.HasPrefix(version, arbiter.PublicPrefix) {
+		t.Errorf("the version is %s", version)
 	}
 }
 

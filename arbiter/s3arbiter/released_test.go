@@ -3,6 +3,7 @@ package s3arbiter_test
 import (
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -31,7 +32,8 @@ func eachReleasedObject(t *testing.T, test func(*testing.T, *site, releasedObjec
 func (s *site) request(method string, header http.Header, body string) *http.Response {
 	r, err := http.NewRequest(method, fakeURL+"/"+s3test.Bucket+"/"+key, strings.NewReader(body))
 	must(s.t, err)
-	r.Header = header
+	maps.Copy(r.Header, header)
+	r.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential="+s3test.AccessKey+"/")
 	answer, err := s.Do(r)
 	must(s.t, err)
 	return answer

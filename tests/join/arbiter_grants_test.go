@@ -272,7 +272,11 @@ func TestLateMarkHasTheGrants(t *testing.T) {
 }
 
 func TestClosingWriteIsRepeatedAfterAnError(t *testing.T) {
-	onBothStores(t, 1, func(t *testing.T, s *site) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true}) // so the voter waits for no successor
+		s.Start("")
+		s.remote = s.Dial()
+		s.Settle()
 		orders := s.acquireMany(40)
 		s.Arbiter().LoseAnswers(1, 1000*time.Hour) // such a write comes too late to matter
 		time.AfterFunc(2*time.Second, s.Arbiter().Heal)

@@ -363,6 +363,7 @@ func TestStartAfterAStopWaitsForLeasesThatMayRun(t *testing.T) {
 	arbitrated(t, 1, func(t *testing.T, s *site) {
 		held := s.hold(s.remote, "long", 3*time.Minute)
 		s.Stop(s.Instances()...)
+		s.rewrite(func(r *mandate.Record) { r.Closed.Grants = nil }, nil) // as if they had not fit
 		s.Start("")
 		s.servesWithin(5 * time.Second)
 		if s.awaitLock(s.remote, "long", 4*time.Minute); held.Err() == nil {

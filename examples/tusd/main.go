@@ -46,7 +46,7 @@ func main() {
 		}
 		mux := http.NewServeMux()
 		mux.Handle("/files/", tusdlock.Resumable(http.StripPrefix("/files/", uploads)))
-		mux.Handle("/readyz", member.HealthHandler())
+		mux.Handle("/readyz", member.ServingHandler())
 		return serve(ctx, mux)
 	})
 	if err != nil {

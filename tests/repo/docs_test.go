@@ -107,6 +107,25 @@ func TestReadmeGetsTheImportsOfItsProgram(t *testing.T) {
 	}
 }
 
+// HealthHandler fails while all locks pause, so as a readiness probe it would stall a rollout.
+func TestNoReadinessProbeUsesHealthHandler(t *testing.T) {
+	t.Chdir(moduleRoot)
+	names := append(documents(t), "doc.go")
+	for _, pattern := range []string{"examples/*/*.go", "examples/*/*/*.go"} {
+		programs, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		names = append(names, programs...)
+	}
+	probe := regexp.MustCompile(`/ready.*\.HealthHandler\(\)`)
+	for _, name := range names {
+		if found := probe.FindString(readText(t, name)); found != "" {
+			t.Errorf("%s has %s; use ReadinessHandler or ServingHandler", name, found)
+		}
+	}
+}
+
 // documents returns the names of the Markdown files in the root, in docs and in contrib.
 func documents(t *testing.T) (all []string) {
 	t.Helper()

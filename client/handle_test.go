@@ -529,3 +529,26 @@ func TestRenewalThatOutlastsItsLockAndDeadlineIsNotCancelled(t *testing.T) {
 		isNot(t, "the error", err, context.Canceled)
 	})
 }
+
+func TestOnlyAHandleThatWaitsOutlastsARecoveryPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
+		instance := d.Start("")
+		equal(t, "Init", d.InitExpect(90*time.Second, 1), nil)
+		var calls sync.WaitGroup
+		for name, locks := range map[string]client.Client{"embedded": instance.Client(), "remote": d.Dial()} {
+			waits, tries := newHandle(t, locks, name), newHandle(t, locks, name)
+			calls.Go(func() {
+				if err := errors.Join(waits.Acquire(t.Context(), 0, true), waits.Close(t.Context())); err != nil {
+					t.Errorf("%s: a wait: %v", name, err)
+				}
+			})
+			calls.Go(func() {
+				if err := tries.Acquire(t.Context(), 0, false); !errors.Is(err, client.ErrUnavailable) {
+					t.Errorf("%s: a try: %v", name, err)
+				}
+			})
+		}
+		calls.Wait()
+	})
+}

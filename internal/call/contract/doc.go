@@ -123,8 +123,8 @@
 //   - WithWait limits the total time to acquire the lock, even without a leader. It does not limit the work.
 //     With And, and in Once, the wait may take 500 ms longer. If the lock was busy, the error names the holder.
 //     Tests: TestWaitWithoutALeader, TestTimeoutNamesTheHolder.
-//   - A call that has reached the queue keeps waiting through an outage of all members, unless you have set
-//     your own limits in RetryPolicy. Tests: TestWaitersOutlastAnOutageOfAllMembersInOrder,
+//   - A call that has reached the queue keeps waiting through an outage of all members, unless your
+//     RetryPolicy gives up sooner than the default. Tests: TestWaitersOutlastAnOutageOfAllMembersInOrder,
 //     TestOutageEndsRawLimitedAndUnqueuedCalls.
 //   - A call that waits for a lock which its own context already holds logs a warning, and its error says
 //     "already holds". Tests: TestNestedLockIsNamed.

@@ -76,10 +76,11 @@ func (p *proposals) isOnlyCallFor(release *Call) bool {
 }
 
 // releaseDelay is how long the calls that wait can do without an entry. It is 0 unless all are ordered
-// releases, and nobody reads or watches the table.
+// releases, and nobody reads the table. A watch hears of a release that much later: the leader does not know
+// what its followers watch, so it would have to hurry for all locks.
 func (r *Replica) releaseDelay() time.Duration {
 	p := &r.proposals
-	if !p.hasOrdered || p.waiting() > len(p.first) || len(r.reads.queue) > 0 || r.isWatched() {
+	if !p.hasOrdered || p.waiting() > len(p.first) || len(r.reads.queue) > 0 {
 		return 0
 	}
 	delay := maxReleaseDelay
@@ -90,11 +91,6 @@ func (r *Replica) releaseDelay() time.Duration {
 		delay = min(delay, maxReleaseDelay-r.now.Sub(c.arrived))
 	}
 	return max(delay, 0)
-}
-
-// isWatched reports whether a call at this member or at a follower may be waiting for changes of the table.
-func (r *Replica) isWatched() bool {
-	return r.notices.urgentTicks > 0 || r.cfg.Watchers != nil && r.cfg.Watchers.IsWatched()
 }
 
 // readIndex is what a read must see applied, if raft has confirmed it at that commit index.

@@ -158,8 +158,10 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 			r.endForwards(from, []exit{{c, failure.WaitInterrupted}})
 		}
 	case frame.Result:
-		waitedLong := c.stage == stageAway && r.now.Sub(c.arrived) > negligibleWait(m.Remaining)
-		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed && !waitedLong}
+		rep := Reply{Result: m.Result, Remaining: m.Remaining, At: c.arrived, Timed: m.Timed}
+		if c.stage == stageAway {
+			rep.addWait(time.Duration(m.Waited), r.now)
+		}
 		if m.Result.Code == pb.ErrorCode_LOCK_HELD {
 			rep.Usual = r.table.UsualHold(m.Result.Lock.ID)
 		}
@@ -170,9 +172,23 @@ func (r *Replica) receiveAnswer(from uint64, m *frame.Forward) {
 	}
 }
 
-// negligibleWait is how much of a grant its holder may give up. A forwarded grant counts from when the
-// call was sent, so its time in a queue is lost. After a short wait, that is cheaper than asking the leader again.
-func negligibleWait(grant command.Span) time.Duration {
+// waitDriftShare is the part of a wait that does not count, because the leader's clock may run fast.
+// That is four times the drift that the guarantees assume.
+const waitDriftShare = 500
+
+// addWait moves a forwarded grant, which counts from when its call was sent, by the time that the leader has
+// seen it wait. If too much of the call's time is still unexplained, the leader must be asked again.
+func (rep *Reply) addWait(waited time.Duration, now time.Time) {
+	at := rep.At.Add(waited - waited/waitDriftShare)
+	if clockStoodStill := at.After(now); clockStoodStill {
+		rep.Timed = false
+		return
+	}
+	rep.At, rep.Timed = at, rep.Timed && now.Sub(at) <= negligibleLoss(rep.Remaining)
+}
+
+// negligibleLoss is how much of a grant its holder may give up, because that is cheaper than asking again.
+func negligibleLoss(grant command.Span) time.Duration {
 	return min(time.Duration(grant)/100, time.Second/2)
 }
 

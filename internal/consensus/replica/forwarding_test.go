@@ -343,12 +343,12 @@ func TestGrantOfADeposedLeaderKeepsItsTime(t *testing.T) {
 }
 
 // A second question to the leader would double the time of each hand-over of a hot lock.
-func TestGrantAtAFollowerIsTimedAfterAShortWait(t *testing.T) {
+func TestGrantAtAFollowerIsTimedAfterAWait(t *testing.T) {
 	const ms = time.Millisecond
 	for _, want := range []struct {
 		ttl, wait time.Duration
 		timed     bool
-	}{{30 * time.Second, 200 * ms, true}, {30 * time.Second, 400 * ms, false}, {time.Hour, 400 * ms, true}, {time.Hour, 600 * ms, false}} {
+	}{{30 * time.Second, 200 * ms, true}, {30 * time.Second, 2 * time.Second, true}, {time.Hour, 600 * ms, true}, {200 * ms, 2 * time.Second, false}} {
 		l := newHarness(t, 3)
 		leader := l.leader()
 		held := l.acquire(leader, "a", "other", time.Hour).Result.Lock
@@ -359,7 +359,7 @@ func TestGrantAtAFollowerIsTimedAfterAShortWait(t *testing.T) {
 		l.pass(want.wait)
 		l.do(leader, command.Command{Kind: command.Release, Lock: "a", Client: "other", Version: held.Version})
 		rep, ok := repliedTo(c)
-		if end := rep.At.Add(time.Duration(rep.Remaining)); !ok || rep.Timed != want.timed || end.After(sent.Add(want.ttl)) {
+		if end := rep.At.Add(time.Duration(rep.Remaining)); !ok || rep.Timed != want.timed || !end.Before(sent.Add(want.wait+want.ttl)) {
 			t.Errorf("%+v: answered %t, timed %t, and ends %v after it was sent", want, ok, rep.Timed, end.Sub(sent))
 		}
 	}
@@ -456,5 +456,26 @@ func TestCallAtALostLeaderIsUnknown(t *testing.T) {
 	from.r.OutboundDown(n.id, Cargo{Calls: true})
 	if rep, ok := repliedTo(c); !ok || rep.Failure == nil || rep.Failure.Outcome != failure.OutcomeUnknown {
 		t.Errorf("%+v, %t", rep, ok)
+	}
+}
+
+func TestGrantCountsFromTheEndOfItsWaitAtTheLeader(t *testing.T) {
+	const ttl, ms = 30 * time.Second, time.Millisecond
+	for name, c := range map[string]struct {
+		waited, took, wantAt time.Duration
+		wantTimed            bool
+	}{
+		"a long wait":                  {50 * time.Second, 50*time.Second + 2*ms, 49900 * ms, true},
+		"a late answer":                {time.Second, 2 * time.Second, 998 * ms, false},
+		"too much drift":               {500 * time.Second, 500 * time.Second, 499 * time.Second, false},
+		"this clock has stood still":   {time.Minute, time.Second, 0, false},
+		"a short wait that is untold":  {0, 200 * ms, 0, true},
+		"a longer wait that is untold": {0, 400 * ms, 0, false},
+	} {
+		sent := time.Unix(1000, 0)
+		rep := Reply{At: sent, Remaining: command.Span(ttl), Timed: true}
+		if rep.addWait(c.waited, sent.Add(c.took)); rep.At.Sub(sent) != c.wantAt || rep.Timed != c.wantTimed {
+			t.Errorf("%s: it counts from %v, and Timed is %v", name, rep.At.Sub(sent), rep.Timed)
+		}
 	}
 }

@@ -209,6 +209,8 @@ func answerTo(c *Call, rep *Reply) frame.Forward {
 		m.Yields = !c.goesFirst() && c.Change == nil // thousands can come at once, and renewals must pass them
 		if !c.returnsGrant(rep.Result.Code) {
 			m.Result.Lock.Metadata = nil // up to 10 kB that nobody reads
+		} else if c.waits() {
+			m.Waited = command.Span(max(0, rep.At.Sub(c.arrived)))
 		}
 	}
 	return m

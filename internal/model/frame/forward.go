@@ -51,6 +51,7 @@ type Forward struct {
 	Result    command.Result      // Result
 	Remaining command.Span        // Result: of the grant, by the leader's clock
 	Timed     bool                // Result: remaining is known
+	Waited    command.Span        // Result: from a wait's arrival at the leader until Remaining was read; 0 if not told
 	Index     uint64              // Index
 	Now       command.Time        // Index
 	Failure   *failure.Failure    // Failed
@@ -60,7 +61,7 @@ type Forward struct {
 }
 
 const (
-	forwardBytes = 296 // of a Forward itself, beyond what its command and its result count
+	forwardBytes = 304 // of a Forward itself, beyond what its command and its result count
 	failureBytes = 480 // of a failure, without its texts
 )
 
@@ -108,6 +109,9 @@ func appendForward(b []byte, m *Forward) []byte {
 		b = codec.CloseMessage(command.AppendResult(open, &m.Result), at)
 		b = codec.PutUint(b, 6, uint64(m.Remaining))
 		b = codec.PutUint(b, 7, protowire.EncodeBool(m.Timed))
+		if m.Waited != 0 {
+			b = codec.PutUint(b, 9, uint64(m.Waited))
+		}
 	case Index:
 		b = codec.PutUint(b, 8, m.Index)
 		b = codec.PutUint(b, 9, uint64(m.Now))
@@ -161,6 +165,9 @@ func decodeForward(b []byte) (Forward, error) {
 		m.Term, m.Index = m.Index, 0
 		m.Early, m.Timed = m.Timed && m.Kind == Call, false
 	}
+	if m.Kind == Result { // so does field 9 in a result; all builds of this protocol accept it there
+		m.Waited, m.Now = command.Span(m.Now), 0
+	}
 	return m, m.check()
 }
 
@@ -178,7 +185,7 @@ func (m *Forward) check() error {
 	case Change:
 		bad = m.Change == nil || !m.Change.Wanted()
 	case Result:
-		bad = m.Remaining < 0 || m.Result.Position < 0 || m.Result.Lock.Waiters < 0
+		bad = m.Remaining < 0 || m.Waited < 0 || m.Result.Position < 0 || m.Result.Lock.Waiters < 0
 	case Index:
 		bad = m.Now < 0
 	case Read, Queued:

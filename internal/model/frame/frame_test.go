@@ -265,3 +265,14 @@ func TestNumbersThatOverflowAreRefused(t *testing.T) {
 		}
 	}
 }
+
+// It has the field of Now, which earlier builds of this protocol accept in a result, and ignore.
+func TestResultTellsItsWaitInAKnownField(t *testing.T) {
+	result := Forward{Kind: Result, ID: 5, Remaining: 6, Timed: true}
+	untold := appendForward(nil, &result)
+	result.Waited = 3
+	told := appendForward(nil, &result)
+	if back, err := decodeForward(told); err != nil || !reflect.DeepEqual(back, result) || string(told) != string(untold)+"\x48\x03" {
+		t.Errorf("%x came back as %+v, %v", told, back, err)
+	}
+}

@@ -812,6 +812,7 @@ func TestTryOfARemovedMemberBlocksNoLock(t *testing.T) {
 // A waiter gets its lock just before its member is removed. That member can neither confirm the
 // grant nor release it. So Hold must not say that nothing was proposed.
 func TestHoldAtARemovedMemberAdmitsItsGrant(t *testing.T) {
+	const ttl, waitThatNeedsARead = 4 * time.Second, 20 * time.Second // because the clocks may have drifted
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const leader, removed = 0, 1
 		c.TransferLeadership(leader)
@@ -825,16 +826,16 @@ func TestHoldAtARemovedMemberAdmitsItsGrant(t *testing.T) {
 		errs := make([]error, len(first))
 		for i, l := range first {
 			calls.Go(func() {
-				errs[i] = client.Do(t.Context(), c.Node(removed).Client(), l.LockID, func(context.Context, int64) error { return nil })
+				errs[i] = client.Do(t.Context(), c.Node(removed).Client(), l.LockID, noWork, client.WithTTL(ttl))
 			})
 			calls.Go(func() {
-				time.Sleep(time.Second + time.Duration(i)*time.Millisecond)
+				time.Sleep(waitThatNeedsARead + time.Duration(i)*time.Millisecond)
 				if _, err := cl.Release(t.Context(), releaseOf(l)); err != nil {
 					t.Error(err)
 				}
 			})
 		}
-		time.Sleep(time.Second)
+		time.Sleep(waitThatNeedsARead)
 		if err := c.Node(leader).RemoveMember(t.Context(), name(removed)); err != nil {
 			t.Error(err)
 		}

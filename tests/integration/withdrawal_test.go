@@ -215,16 +215,16 @@ func TestFollowerThatIsClosedLeavesNoGrantOfARemoteCallerWhoHasGone(t *testing.T
 	}, testcluster.WithGRPC())
 }
 
-// A follower reads the end of a grant that has waited. Its caller may be lost during that read.
+// A follower reads the end of a grant that has waited, if the way has taken 1 % of its TTL. Its caller may be lost during that read.
 func TestFollowerThatIsClosedLeavesNoGrantOfACallerLostAtTheLastStep(t *testing.T) {
 	for range 5 { // Close races with the member's message to the leader
 		bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 			leader, own := c.Leader(), follower(c)
 			member, other := c.Node(own), c.ClientOn(leader)
-			c.Delay(own, leader, 20*time.Millisecond, 0) // the read takes so long
+			c.Delay(own, leader, 60*time.Millisecond, 0) // the read takes so long
 			first := hold(t, other, "l", "first")
 			ctx, lose := context.WithCancelCause(t.Context())
-			wait := waiting(ctx, member.Client(), client.AcquireRequest{LockID: "l", ClientID: "me", TTL: time.Hour})
+			wait := waiting(ctx, member.Client(), client.AcquireRequest{LockID: "l", ClientID: "me", TTL: 5 * time.Second})
 			time.Sleep(time.Second)
 			give(t, other, first)
 			time.Sleep(10 * time.Millisecond)

@@ -57,6 +57,7 @@ type Lock struct {
 	priority int32
 	metadata flags.Metadata
 	clientID string
+	givenID  bool // --client-id was given, so other processes may have the same
 	grace    time.Duration
 	patient  bool // --kill-after was not given
 	linger   time.Duration
@@ -196,6 +197,7 @@ func (l *Lock) run(cmd *cobra.Command, body func(*invocation) error) (err error)
 	if err := l.check(cmd); err != nil {
 		return err
 	}
+	l.givenID = l.clientID != ""
 	l.clientID = cmp.Or(l.clientID, client.NewClientID("")) // see heldByAnother
 	var path string
 	locks, err := l.dialInTime(cmd.Context(), func() (_ client.Client, err error) {

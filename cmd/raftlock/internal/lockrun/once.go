@@ -95,7 +95,7 @@ func (o *Once) runJob(s *invocation) error {
 // watchPeriod calls giveUp if another client holds the lock when the next call is due, unless --try or --wait
 // sets the limit. That call waits in this one's place. Only the cluster's word counts, so the wait in an
 // outage goes on. overdue ends the watch, and returns an error if it has given up.
-func (o *Once) watchPeriod(ctx context.Context, locks client.Client, next time.Time, giveUp func()) (overdue func() error) {
+func (o *Once) watchPeriod(ctx context.Context, locks *witness, next time.Time, giveUp func()) (overdue func() error) {
 	if o.try || o.wait > 0 {
 		return func() error { return nil }
 	}
@@ -103,13 +103,14 @@ func (o *Once) watchPeriod(ctx context.Context, locks client.Client, next time.T
 	result := make(chan error, 1)
 	go func() {
 		defer close(result)
+		tokens := map[string]int64{}
 		for pause := time.Until(next); ; pause = time.Second {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(pause):
 			}
-			if name, holder := o.otherHolder(ctx, locks); holder != "" {
+			if name, holder := o.otherHolder(ctx, locks, tokens); holder != "" {
 				result <- exit.New(exit.NotAcquired, fmt.Errorf("the job %s was not run: after --every %v, the lock %s is still held by %s; to wait longer, use --wait", o.name, o.every, name, view.Harmless(holder)))
 				giveUp()
 				return
@@ -119,12 +120,20 @@ func (o *Once) watchPeriod(ctx context.Context, locks client.Client, next time.T
 	return func() error { stop(); return <-result }
 }
 
-// otherHolder names one of the locks that another client holds, and that client. Both are empty if none is known.
-func (o *Once) otherHolder(ctx context.Context, locks client.Client) (name, holder string) {
+// otherHolder names one of the locks that another process holds, and its client. Both are empty if none is known.
+// All calls of a crontab may have the same --client-id. A grant for that ID is another's if it has not
+// reached this process since the last look, whose tokens are kept.
+func (o *Once) otherHolder(ctx context.Context, locks *witness, tokens map[string]int64) (name, holder string) {
 	for _, name := range o.names() {
-		if info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name}); err == nil && o.isAnother(info.OwnerID) {
+		info, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+		if err != nil || info.OwnerID == "" {
+			continue
+		}
+		ofNamesake := o.givenID && tokens[name] == info.Version && !locks.holds(name, info.Version)
+		if ofNamesake || o.isAnother(info.OwnerID) {
 			return name, info.OwnerID
 		}
+		tokens[name] = info.Version
 	}
 	return "", ""
 }

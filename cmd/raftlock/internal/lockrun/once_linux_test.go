@@ -116,10 +116,28 @@ func TestPeriodDoesNotEndTheWaitInAnOutage(t *testing.T) {
 	for outage, want := range map[time.Duration]time.Duration{0: time.Minute, time.Hour: time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			o, begun, gaveUp := &Once{Lock{name: "a", clientID: "me"}, time.Minute}, time.Now(), make(chan struct{})
-			overdue := o.watchPeriod(t.Context(), &heldAfterOutage{back: begun.Add(outage)}, begun.Add(o.every), func() { close(gaveUp) })
+			overdue := o.watchPeriod(t.Context(), newWitness(&heldAfterOutage{back: begun.Add(outage)}, time.Minute, "a"), begun.Add(o.every), func() { close(gaveUp) })
 			<-gaveUp
 			if err := overdue(); time.Since(begun) != want || !strings.Contains(fmt.Sprint(err), "held by other") {
 				t.Errorf("after an outage of %v, it gives up at %v: %v", outage, time.Since(begun), err)
+			}
+		})
+	}
+}
+
+// All calls of a crontab may have the same --client-id.
+func TestPeriodEndsTheWaitBehindTheSameClientID(t *testing.T) {
+	for _, isOwnGrant := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			o := &Once{Lock{name: "a", clientID: "other", givenID: true}, time.Minute}
+			w := newWitness(&heldAfterOutage{}, time.Minute, "a")
+			if isOwnGrant {
+				w.grants["a"] = client.ReleaseRequest{Version: 7}
+			}
+			overdue := o.watchPeriod(t.Context(), w, time.Now().Add(o.every), func() {})
+			<-time.After(o.every + 2*time.Second)
+			if err := overdue(); (err == nil) != isOwnGrant {
+				t.Errorf("the grant is its own: %t, and the wait ends with: %v", isOwnGrant, err)
 			}
 		})
 	}
@@ -134,5 +152,5 @@ func (h *heldAfterOutage) GetLockInfo(context.Context, *client.GetLockInfoReques
 	if time.Now().Before(h.back) {
 		return nil, client.ErrUnavailable
 	}
-	return &client.LockInfo{OwnerID: "other"}, nil
+	return &client.LockInfo{OwnerID: "other", Version: 7}, nil
 }

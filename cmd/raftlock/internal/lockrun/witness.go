@@ -69,6 +69,13 @@ func (w *witness) has(lock string) bool {
 	return w.locks[lock] != 0
 }
 
+// holds reports whether this process has got a grant, and not released it.
+func (w *witness) holds(lock string, token int64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.grants[lock].Version == token
+}
+
 // Acquire implements client.RaftLockClient.
 func (w *witness) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
 	ends := w.clock()

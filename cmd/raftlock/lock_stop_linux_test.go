@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -185,6 +186,60 @@ func TestWorkerFinishesItsTaskInEachCommand(t *testing.T) {
 			}
 			if kind == "cron" && strings.Contains(f.ends("job history "+t.Name(), 0, ""), "succeeded") {
 				t.Error("the run counts as done")
+			}
+		})
+	}
+}
+
+// The worker is a copy of the shell, so that it does not count as one.
+func TestWorkerOfAScriptFinishesItsTask(t *testing.T) {
+	t.Parallel()
+	const worker = `cp /bin/sh worker; ./worker -c 'trap ": >trapped" TERM; sh tool & until [ -e quit -o -e saved -o ! -e tool ]; do sleep 0.02; done'; exit 0`
+	f := newFleet(t, 1, nil)
+	for name, heard := range map[string]string{"waits": "", "quits": "15"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := f.stopping(t, "lock", worker, "--ttl=1h")
+			w.awaits("trapped", "")
+			if w.awaits("log", "waiting for"); name == "quits" {
+				touch(t, filepath.Join(w.Dir, "quit"))
+				w.awaits("heard", heard)
+			}
+			touch(t, filepath.Join(w.Dir, "go"))
+			if w.end(); w.read("heard") != heard || !w.has("saved") {
+				t.Errorf("the task has heard %q: %s", w.read("heard"), w.read("log"))
+			}
+		})
+	}
+}
+
+// The inner script handles its signal only after its tool has ended.
+func TestToolOfAnInnerScriptIsToldToStop(t *testing.T) {
+	t.Parallel()
+	w := newFleet(t, 1, nil).stopping(t, "lock", `sh -c 'trap : TERM; sh tool; exit 0'; exit 0`, "--ttl=1h")
+	w.awaits("heard", "15")
+	touch(t, filepath.Join(w.Dir, "go"))
+	w.end()
+}
+
+// timeout signals its whole group. SIGALRM tells it that the time is over.
+func TestTimeoutReachesTheToolOfAScriptOnce(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	for name, trap := range map[string]string{"with a trap": "trap : TERM; ", "without": ""} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := newProgram(t, f.endpoints(), []string{"lock", t.Name(), "--ttl=1h", "--", "sh", "-c", trap + "sh tool; exit 0"})
+			p.Path, p.Args = "/usr/bin/env", append([]string{"env", "timeout", "1h"}, p.Args...)
+			w := startWithTool(t, p)
+			<-time.After(20 * time.Millisecond) // the kernel gives the tool's start in steps of 10 ms
+			send(t, w.Process.Pid, unix.SIGALRM)
+			if w.awaits("heard", "15"); trap == "" {
+				w.awaits("log", "waiting for")
+			}
+			touch(t, filepath.Join(w.Dir, "go"))
+			if code := w.end(); code != 124 || w.read("heard") != "15" || !w.has("saved") {
+				t.Errorf("exit code %d; the tool has heard %q: %s", code, w.read("heard"), w.read("log"))
 			}
 		})
 	}

@@ -43,14 +43,16 @@
 //
 // A signal goes to the command alone, as it would without a supervisor. The whole group gets those that
 // a terminal sends: SIGINT, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH, and SIGHUP if the terminal has just hung up.
-// The supervisor cannot tell who has sent a signal, or whether it was sent to its own group.
+// The supervisor cannot tell who has sent a signal, or whether it was sent to its own group. Only as
+// the child of timeout does it assume that of the first SIGTERM, and send it to the command's group.
 //
 // SIGHUP, SIGINT, SIGQUIT and SIGTERM ask for a shutdown, and cancel Spec.Linger, also in advance. When
-// the command has ended, the rest gets SIGTERM. After SIGINT or SIGQUIT, those are left out that
+// the command has ended, each process of the rest gets SIGTERM once its parent has ended, or together with a
+// parent that is a shell. With hidepid, all get it at once. So they do after SIGINT or SIGQUIT, except those that
 // have got that signal and do not ignore it. With Spec.Patient, no SIGKILL follows until a second signal
 // comes or the lock ends. A SIGHUP that the command outlives by 5 s was a reload, and earns no patience.
 //
-// The supervisor and the watchdog together send the family one SIGTERM of their own. So a process
+// To end the family, the supervisor and the watchdog together send it one SIGTERM. So a process
 // that was started after it gets only SIGKILL.
 //
 // # What it cannot do

@@ -507,6 +507,9 @@ func continues(sig os.Signal) bool {
 // signal does what a signal to the supervisor is for: most are for the command.
 func (s *supervisor) signal(sig os.Signal) {
 	number, ok := sig.(unix.Signal)
+	if s.repeatsTimeout(number) {
+		return
+	}
 	if asksToEnd(number) {
 		s.askToEnd(number)
 	}
@@ -531,10 +534,10 @@ func (s *supervisor) signal(sig os.Signal) {
 }
 
 // forward sends a signal to the command alone, as kill would without a supervisor. The whole group gets
-// those of a terminal, and those that come after the command's end.
+// those of a terminal or of timeout, and those that come after the command's end.
 func (s *supervisor) forward(sig unix.Signal) {
 	ofTerminal := isKey(sig) || sig == unix.SIGWINCH || sig == unix.SIGHUP && s.hungUp()
-	if ofTerminal || s.ended {
+	if ofTerminal || s.ended || s.timesOut(sig) {
 		s.pass(sig)
 	} else {
 		_ = unix.Kill(s.child.pid, sig) // it is not reaped, so it is there

@@ -1,6 +1,12 @@
 package supervise
 
 import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,6 +30,9 @@ type shutdown struct {
 	forced bool        // by Spec.Stop
 	toldAt Instant     // when the rest was told to stop; zero before that
 	said   bool        // the user knows what is waited for
+
+	timedOutAt Instant     // when the group got the SIGTERM of timeout; zero if it has not
+	told       map[int]int // the start time of each process that tellOrphans has told, by pid; nil if that is not in use
 }
 
 // asksToEnd reports whether a signal ends a program that follows the conventions.
@@ -86,6 +95,7 @@ func (s *supervisor) awaitRest() {
 	switch {
 	case s.family.isBlind(s.left): // nobody could tell when they have ended
 		s.begin(ByItself)
+		return
 	case d.toldAt == 0 && Now() >= d.at.Add(echoTime): // so a signal that answers what they do next is no echo
 		d.toldAt = Now()
 		s.tellRest()
@@ -94,6 +104,9 @@ func (s *supervisor) awaitRest() {
 		if left := s.describe(s.left); s.Waiting != nil {
 			s.keepTime(func() { s.Waiting(left) })
 		}
+	}
+	if d.told != nil {
+		s.keepTime(s.tellOrphans)
 	}
 }
 
@@ -107,7 +120,13 @@ func (s *supervisor) tellRest() {
 		s.stop(ByItself)
 	}
 	if !isKey(s.shutdown.signal) {
-		s.keepTime(func() { s.family.terminate(s.dog.term, s.killBy(s.end)) })
+		s.keepTime(func() {
+			if hidesProcesses() { // only a signal to the group reaches those
+				s.family.terminate(s.dog.term, s.killBy(s.end))
+			} else {
+				s.shutdown.told = map[int]int{}
+			}
+		})
 		return
 	}
 	// The group has got that signal, and many programs give up their cleanup at a second one.
@@ -120,6 +139,68 @@ func (s *supervisor) tellRest() {
 			_ = unix.Kill(p.pid, unix.SIGCONT)
 		}
 	})
+}
+
+// tellOrphans sends one SIGTERM to each process that has no parent left in the family. Like the command,
+// it may be a worker that lets its children finish. They are told when it has ended.
+func (s *supervisor) tellOrphans() {
+	children, living := map[int][]process{}, map[int]bool{}
+	for _, p := range s.left {
+		children[p.parent], living[p.pid] = append(children[p.parent], p), true
+	}
+	next := slices.DeleteFunc(slices.Clone(s.left), func(p process) bool { return living[p.parent] })
+	for ; len(next) > 0; next = next[1:] {
+		p := next[0]
+		if started, ok := s.shutdown.told[p.pid]; ok && started == p.started {
+			continue
+		}
+		s.shutdown.told[p.pid] = p.started
+		passesItOn := !isShell(p.pid) // a shell with a trap would wait for its child
+		if !s.hasTimedOut(p) && unix.Kill(p.pid, unix.SIGTERM) != nil {
+			passesItOn = false // it has ended, or changed its user
+		}
+		if Now() < s.killBy(s.end) { // see terminate
+			_ = unix.Kill(p.pid, unix.SIGCONT)
+		}
+		if !passesItOn {
+			next = append(next, children[p.pid]...)
+		}
+	}
+	maps.DeleteFunc(s.shutdown.told, func(pid, _ int) bool { return unix.Kill(pid, 0) == unix.ESRCH })
+}
+
+func isShell(pid int) bool {
+	program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)) // it may have ended
+	name := filepath.Base(strings.TrimSuffix(program, " (deleted)"))
+	return slices.Contains([]string{"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mksh", "zsh"}, name)
+}
+
+// timesOut reports whether a signal is the first SIGTERM under timeout(1), and notes that. timeout signals
+// its whole group, which the command has left. A script with a trap would wait for its hung tool for ever.
+func (s *supervisor) timesOut(sig unix.Signal) bool {
+	if sig != unix.SIGTERM || s.shutdown.timedOutAt != 0 || os.Getppid() != unix.Getpgrp() {
+		return false
+	}
+	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", os.Getppid())) // it may have ended
+	args := strings.Split(string(line), "\x00")
+	if filepath.Base(args[0]) != "timeout" || slices.Contains(args, "--foreground") {
+		return false
+	}
+	s.shutdown.timedOutAt = Now()
+	return true
+}
+
+// repeatsTimeout reports whether a signal is timeout's second copy, which may be late on a busy machine.
+func (s *supervisor) repeatsTimeout(sig unix.Signal) bool {
+	at := s.shutdown.timedOutAt
+	return sig == unix.SIGTERM && at != 0 && Now() < at.Add(answerTime)
+}
+
+// hasTimedOut reports whether a process has got the SIGTERM of timeout. Many give up their cleanup at a second one.
+func (s *supervisor) hasTimedOut(p process) bool {
+	const tick = Instant(10 * time.Millisecond) // the unit of a start time
+	at := s.shutdown.timedOutAt
+	return at != 0 && p.group == s.family.group && p.started-int(at/tick) < 0
 }
 
 // hungUp reports whether the terminal has just gone. Long after that, a SIGHUP is somebody's own.

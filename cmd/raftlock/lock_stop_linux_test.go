@@ -248,7 +248,7 @@ func TestTimeoutReachesTheToolOfAScriptOnce(t *testing.T) {
 func TestCronEndsACommandThatIgnoresItsStop(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 1, nil)
-	for name, flag := range map[string]string{"kill-after": "--kill-after=300ms", "second signal": "--ttl=12s"} {
+	for name, flag := range map[string]string{"kill-after": "--kill-after=300ms", "at once": "--kill-after=0", "second signal": "--ttl=12s"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := f.stopping(t, "cron", "exec sh tool", flag)

@@ -66,6 +66,7 @@ func (s *supervisor) forceShutdown() {
 	if s.stopping {
 		return
 	}
+	s.keepTime(func() { s.left = s.family.left() }) // SIGKILL may come before the next look has ended
 	s.signal(unix.SIGTERM)
 	s.shutdown.forced = true
 	if !s.Patient {

@@ -1,6 +1,7 @@
 package join
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -198,38 +199,87 @@ func TestGrantsThatAreNotStoredMakeLocksWait(t *testing.T) {
 func TestRestartKeepsTheLogOnlyForGrants(t *testing.T) {
 	withSmallStore(t, 1, func(t *testing.T, s *site) {
 		old := s.Instances()[0]
+		disk := clusterhooks.OfDeployment(s.Deployment).DiskOf(old.Name())
 		s.Stop(old)
+		if bytes.Contains(disk.State, []byte("closed_as")) {
+			t.Error("a stop without grants has kept its log")
+		}
 		old = s.Restart(old)
 		s.servesWithin(15 * time.Second)
-		s.beganBy(mandate.WasClosed)
 
-		generation, orders := s.record().Generation, s.acquireMany(testsize.Raced(40, 2_000)) // more than the record takes
+		orders := s.acquireMany(testsize.Raced(40, 2_000)) // more than the record takes
 		s.Stop(old)
 		s.Restart(old)
 		s.servesWithin(15 * time.Second)
-		if check(t, s.renew(orders[0])); s.record().Generation != generation {
-			t.Error("the restart has needed a takeover")
+		check(t, s.renew(orders[0]))
+	})
+}
+
+// The first instance has kept its log. Since then, another one has taken the cluster over.
+func TestKeptLogWaitsForARepairLikeAnyNewcomer(t *testing.T) {
+	for _, isDeleted := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true})
+			first := s.Start("")
+			s.remote = s.Dial()
+			s.Settle()
+			order := s.acquire(client.AcquireRequest{LockID: "order"})
+			s.Stop(first)
+			damage := clusterhooks.OfDeployment(s.Deployment).SnapshotArbiter()
+			if isDeleted {
+				damage = s.Arbiter().Delete
+			}
+			running := s.Start("")
+			s.servesWithin(15 * time.Second)
+			s.release(order)
+			held := s.hold(running.Client(), "invoices", usualTTL)
+			time.Sleep(5 * time.Second)
+			damage()
+			if err := client.Do(t.Context(), s.Restart(first).Client(), "invoices", doNothing, client.WithWait(20*time.Second)); err == nil || held.Err() != nil {
+				t.Errorf("deleted: %v; the restarted instance has got %v, and the holder %v", isDeleted, err, held.Err())
+			}
+		})
+	}
+}
+
+func TestGrantsThatAreGivenUpDoNotCostTheMark(t *testing.T) {
+	mostlyIdle(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: true})
+		s.Start("")
+		s.remote = s.Dial()
+		s.Settle()
+		s.acquireMany(8_000)
+		s.Arbiter().Delay(2 * time.Second)
+		stopped := s.BeginStop(s.Instances()...)
+		time.Sleep(4 * time.Second)
+		s.rewrite(func(*mandate.Record) {}, nil) // so the mark meets a conflict
+		if stopped(); s.record().Closed.Node == 0 {
+			t.Error("the record is not closed")
 		}
 	})
 }
 
 func TestGrantThatHasEndedNeverComesBack(t *testing.T) {
 	mostlyIdle(t)
+	crashAndFailOver := func(s *site, failOver func()) {
+		s.Kill(s.Instances()...)
+		failOver()
+	}
 	events := map[string]func(s *site, failOver func()){
-		"stop":  func(s *site, _ func()) { s.Stop(s.Instances()...) },
-		"crash": func(s *site, _ func()) { s.Kill(s.Instances()...) },
-		"failover to the closed record": func(s *site, failOver func()) {
-			s.Kill(s.Instances()...)
-			failOver()
-		},
+		"stop":                          func(s *site, _ func()) { s.Stop(s.Instances()...) },
+		"crash":                         func(s *site, _ func()) { s.Kill(s.Instances()...) },
+		"failover to the closed record": crashAndFailOver, "failover to the record before that": crashAndFailOver,
 	}
 	for name, event := range events {
 		for _, withOldLog := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", with the old log: ", withOldLog), func(t *testing.T) {
 				arbitrated(t, 1, func(t *testing.T, s *site) {
 					first, orders := s.Instances()[0], s.acquireMany(40)
-					s.Stop(first)
 					failOver := s.Arbiter().Backup()
+					if s.Stop(first); name != "failover to the record before that" {
+						failOver = s.Arbiter().Backup()
+					}
 					s.Start("")
 					s.servesWithin(15 * time.Second)
 					ended, held := orders[0], orders[1]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -45,7 +46,9 @@ type holders struct {
 	dice       *rand.Rand
 	withFaults bool
 	stopped    []*testcluster.Instance // whose places are free for a restart
+	killed     map[*testcluster.Instance]bool
 	backups    []func()
+	dump       func() // puts the rows of the last stop back, on the same primary
 	stop       func()
 
 	mu     sync.Mutex
@@ -54,7 +57,7 @@ type holders struct {
 }
 
 func newHolders(t *testing.T, seed uint64, withFaults bool) *holders {
-	h := &holders{dice: rand.New(rand.NewPCG(seed, 0)), withFaults: withFaults, held: map[string]*client.Held{}}
+	h := &holders{dice: rand.New(rand.NewPCG(seed, 0)), withFaults: withFaults, held: map[string]*client.Held{}, killed: map[*testcluster.Instance]bool{}}
 	cfg := testcluster.DeploymentConfig{Arbiter: true, WithoutJoin: h.dice.IntN(4) > 0, Seed: seed}
 	if withFaults { // a failover may lose the write that has recorded a longer TTL
 		cfg.Limits.DefaultTTL = h.ttl()
@@ -142,6 +145,9 @@ func (h *holders) step() {
 	h.t.Logf("%s %d of %d end; fault %d", time.Now().Format("04:05.000"), len(ending), len(h.Instances()), fault)
 	if fault == 0 {
 		h.Kill(ending...)
+		for _, i := range ending {
+			h.killed[i] = true
+		}
 	} else {
 		ended := h.BeginStop(ending...)
 		if h.dice.IntN(3) == 0 {
@@ -149,10 +155,16 @@ func (h *holders) step() {
 			h.startSome()
 		}
 		ended()
+		if len(h.Instances()) == 0 {
+			h.dump = clusterhooks.OfDeployment(h.Deployment).SnapshotArbiter()
+		}
 	}
 	h.stopped = append(h.stopped, ending...)
 	if fault == 1 && len(h.backups) > 0 { // a failover that loses writes, or the restore of a dump
 		h.backups[h.dice.IntN(len(h.backups))]()
+	}
+	if fault == 4 {
+		h.damageBesideARunningCluster()
 	}
 	if fault >= 1 && fault <= 3 {
 		h.backups = []func(){h.Arbiter().Backup()} // each one is restored once, as a primary of its own
@@ -164,16 +176,43 @@ func (h *holders) step() {
 	h.getsReady(h.Instances()[0])
 }
 
+// damageBesideARunningCluster deletes the record, or restores a dump, just before other instances start.
+func (h *holders) damageBesideARunningCluster() {
+	if len(h.Instances()) == 0 {
+		h.startSome()
+	}
+	h.grantsWithin(2*healTime+h.ttl(), h.Instances()[0].Client())
+	h.Settle()
+	time.Sleep(10 * time.Second)
+	if h.dump != nil && h.dice.IntN(2) == 0 {
+		h.dump()
+	} else {
+		h.Arbiter().Delete()
+	}
+	for range 2 {
+		h.startAtRandom(h.isGraceful)
+	}
+	time.Sleep(10 * time.Second)
+}
+
 func (h *holders) startSome() {
 	for range 1 + h.dice.IntN(2) {
-		if len(h.stopped) == 0 || h.dice.IntN(2) == 0 {
-			h.Start("")
-			continue
-		}
-		i := h.dice.IntN(len(h.stopped))
-		h.Restart(h.stopped[i])
-		h.stopped = append(h.stopped[:i], h.stopped[i+1:]...)
+		h.startAtRandom(func(*testcluster.Instance) bool { return true })
 	}
+}
+
+// isGraceful is false for a log that a crash has left. Beside a record that it matches, that can give two holders.
+func (h *holders) isGraceful(i *testcluster.Instance) bool { return !h.killed[i] }
+
+// startAtRandom starts an instance elsewhere, or in the place of one that has stopped and that fits.
+func (h *holders) startAtRandom(fits func(*testcluster.Instance) bool) {
+	i := h.dice.IntN(2*len(h.stopped) + 1)
+	if i >= len(h.stopped) || !fits(h.stopped[i]) {
+		h.Start("")
+		return
+	}
+	h.Restart(h.stopped[i])
+	h.stopped = slices.Delete(h.stopped, i, i+1)
 }
 
 func (h *holders) checkProgress() {

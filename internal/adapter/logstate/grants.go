@@ -1,6 +1,7 @@
 package logstate
 
 import (
+	"math"
 	"bytes"
 	"fmt"
 
@@ -26,6 +27,12 @@ func SnapshotOfGrants(final *replica.Work, node uint64) ([]byte, error) {
 	header := snapshot.Header{Format: command.NewestFormat, Index: final.Index, Term: final.Term, Conf: snapshot.Conf{Voters: []uint64{node}}}
 	err := held.View().WriteSnapshot(&data, header)
 	return data.Bytes(), err
+}
+
+// Grants returns a state with only the grants of this one, for Options.Grants.
+func (s *State) Grants() *State {
+	held, _ := s.Table.View().Grants(replica.IsRecord, math.MaxInt)
+	return &State{Header: s.Header, Table: held}
 }
 
 // restoreGrants gives the first state of a cluster the grants with which its predecessor has stopped.

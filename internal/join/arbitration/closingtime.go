@@ -11,8 +11,8 @@ import (
 const (
 	// closePatience is how long a voter that has stopped waits for an answer. After an error, it is all that is left.
 	closePatience = 3 * time.Second
-	// closeLimit bounds the whole for an arbiter that is slow, but answers. Without the mark, the next
-	// start would wait as after a crash, so even being killed meanwhile is no worse than giving up.
+	// closeLimit bounds the whole for an arbiter that is slow, but answers. Without the mark, a start
+	// elsewhere would wait as after a crash.
 	closeLimit = 15 * time.Second
 )
 
@@ -45,5 +45,14 @@ func (t *closingTime) spend(request func(context.Context) error) error {
 
 func (t *closingTime) left() time.Duration { return time.Until(t.end) }
 
-// allowsMore reports whether one more request leaves time for the mark itself, also if that meets a conflict.
-func (t *closingTime) allowsMore() bool { return t.left() > max(4*t.slowest, t.patience/3) }
+const (
+	// requestsOfTheMark is one more row, and then the mark with one conflict.
+	requestsOfTheMark = 4
+	// requestsOfARepeat also reads the rows again, and clears those of the first try.
+	requestsOfARepeat = 40
+)
+
+// allows reports whether there is time for so many requests, with a reserve.
+func (t *closingTime) allows(requests int) bool {
+	return t.left() > max(time.Duration(requests)*t.slowest, t.patience/3)
+}

@@ -4,7 +4,7 @@
 //	keeper := arbitration.New(cfg, host, life)
 //	keeper.Start(log)
 //	...                              // the instance runs, and its node stops
-//	hasGrants, err := keeper.MarkClosed(readLog)
+//	mark, err := keeper.MarkClosed(readLog)
 //
 // mandate.Machine decides when the keeper visits the arbiter, and what it does there. visit.go tells the machine
 // the situation, and carries its steps out. record.go reads and writes the record, and renewal.go renews it.

@@ -55,7 +55,7 @@ func (c *closer) storeGrants(r *mandate.Record) (*workcopy.Grants, error) {
 	}
 	inRows := c.work.PutGrants(c.grants)
 	for !c.work.IsSaved() {
-		if !c.time.allowsMore() {
+		if !c.time.allows(requestsOfTheMark) {
 			return nil, errNoTimeForGrants
 		}
 		if err := c.time.spend(c.saveOneRow); err != nil {
@@ -68,17 +68,21 @@ func (c *closer) storeGrants(r *mandate.Record) (*workcopy.Grants, error) {
 // rowError is a failed write of the grants, which another try may cure.
 type rowError struct{ error }
 
-// loadGrants returns the grants of a closed record that is intact, or nil.
-func (a *Keeper) loadGrants(closed *mandate.Closed, work *workcopy.Stored) (grants *logstate.State) {
-	if closed.Grants == nil {
-		return nil
+// loadGrants returns the grants of a closed record that is intact, or nil, and the recovery pause that was left beside them.
+func (a *Keeper) loadGrants(r *mandate.Record, work *workcopy.Stored, from *Remains) (grants *logstate.State, pause time.Duration) {
+	if from.KeptLog != nil && from.ClosedAs == r.WriteID() {
+		return from.KeptLog.Grants(), time.Duration(SurveyOf(from.KeptLog).Pause)
 	}
-	snapshot, err := work.SnapshotOf(closed.Grants)
+	stored := r.Closed.Grants
+	if stored == nil {
+		return nil, 0
+	}
+	snapshot, err := work.SnapshotOf(stored)
 	if err == nil {
 		grants, err = logstate.ReadSnapshot(snapshot)
 	}
 	if err != nil {
 		a.log.Warn("cannot restore the locks that were held when the last voter stopped; they wait for the rest of their TTLs", "error", err)
 	}
-	return grants
+	return grants, stored.Pause
 }

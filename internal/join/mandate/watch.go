@@ -38,12 +38,22 @@ const (
 	OtherPrimary
 )
 
+// WriteID identifies one write of a record. Its JSON is part of an instance's state file.
+type WriteID struct {
+	Generation int64  `json:"generation,string"`
+	Sequence   uint64 `json:"sequence"`
+	Nonce      uint64 `json:"nonce,string"`
+}
+
+// WriteID stays the same when a waiting instance adds its count or its application.
+func (r *Record) WriteID() WriteID { return WriteID{r.Generation, r.Sequence, r.Nonce} }
+
 // isSameWrite compares two records, which may be nil. A count changes the store's version, but is no write.
 func isSameWrite(a, b *Record) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a.Generation == b.Generation && a.Sequence == b.Sequence && a.Nonce == b.Nonce
+	return a.WriteID() == b.WriteID()
 }
 
 // Saw takes an answer of the arbiter. r is nil if the record is missing. It reports whether the answer shows a new write.

@@ -201,6 +201,8 @@
 //   - `secret`, in instance/state.json: The generated secret. Version 3 had it in the record's envelope, where
 //     it now only verifies that version's MACs, until a takeover drops it.
 //   - `writer_also_at`, in the record: The only voter's address on a second network.
+//   - `closed_as`, in state.json: The `generation`, `sequence` and `nonce` of the closing write of this log's voter.
+//     A default directory has it only with `discard`, so no build resumes that seat.
 //   - `confirmed`, in state.json: The newest generation that the instance knows to be of its own environment,
 //     and not of a copy.
 //

@@ -17,14 +17,14 @@ const tableName = "raftlock_arbiter"
 // statements is the SQL of one dialect. Each statement is a transaction of its own, so a frozen
 // instance cannot keep the row locked, and a connection pooler may send each to another session.
 type statements struct {
-	dialect  fence.Dialect
-	table    string
-	schema   string
-	load     string // (name) returns whether the server is read-only, NULL, the version and the record
-	insert   string // (version, record, name)
-	update   string // (version, record, name, old version)
-	version  string // (name)
-	loadWork string // (rowsPerLoad names) returns the name, the version and the content of each
+	dialect fence.Dialect
+	table   string
+	schema  string
+	load    string // (name) returns whether the server is read-only, NULL, the version and the record
+	insert  string // (version, record, name)
+	update  string // (version, record, name, old version)
+	version string // (name)
+	name    string // the placeholder of a name that is the first parameter
 
 	loadWithPrimary []string // like load, with each of identities for the NULL
 }
@@ -76,11 +76,7 @@ func statementsOf(dialect fence.Dialect, table string) (statements, error) {
 		return `SELECT ` + readOnly + ` AS r, ` + identity + ` AS p` + row + name
 	}
 	s.table, s.version = table, `SELECT version FROM `+table+` WHERE name = `+name
-	names := make([]string, rowsPerLoad)
-	for i := range names {
-		names[i] = strings.Replace(name, "1", strconv.Itoa(i+1), 1) // in PostgreSQL, the placeholders have numbers
-	}
-	s.loadWork = `SELECT name, version, record FROM ` + table + ` WHERE name IN (` + strings.Join(names, ",") + `)`
+	s.name = name
 	s.load = load(`NULL`)
 	for _, identity := range identities(dialect, table) {
 		s.loadWithPrimary = append(s.loadWithPrimary, load(identity))
@@ -173,4 +169,13 @@ func matches(err error, codes ...string) bool {
 		}
 		return strings.Contains(err.Error(), code)
 	})
+}
+
+// loadWork takes so many names, and returns the name, the version and the content of each.
+func (s *statements) loadWork(rows int) string {
+	names := make([]string, rows)
+	for i := range names {
+		names[i] = strings.Replace(s.name, "1", strconv.Itoa(i+1), 1) // in PostgreSQL, the placeholders have numbers
+	}
+	return `SELECT name, version, record FROM ` + s.table + ` WHERE name IN (` + strings.Join(names, ",") + `)`
 }

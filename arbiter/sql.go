@@ -74,6 +74,7 @@ type sqlStore struct {
 	failed   atomic.Bool                // the last call has failed
 	accepted atomic.Int32               // the index in loadWithPrimary of the statement that the server accepts
 	exposure atomic.Pointer[string]     // nil until it has been checked
+	pager    pager
 }
 
 const maxNameBytes = 256

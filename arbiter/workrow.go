@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"sync/atomic"
 )
 
 // A WorkStore is a [Store] that keeps finished work in numbered rows beside the record, so that a cluster can
@@ -28,8 +29,37 @@ type WorkStore interface {
 	SwapWork(ctx context.Context, row int, version string, work []byte) (next string, err error)
 }
 
-// rowsPerLoad bounds one answer to about a megabyte.
-const rowsPerLoad = 128
+// One answer should have about loadBytes. That is fewRows of the largest usual size. manyRows is below
+// the 1 000 parameters at which old SQLite fails, and MariaDB changes its plan.
+const loadBytes, fewRows, manyRows = 1 << 20, 128, 960
+
+// pager chooses how many rows to ask for, by the size of those before them.
+type pager struct {
+	rowBytes atomic.Int64 // the mean of the last answer; 0 if there was none
+	timeouts atomic.Int32 // of requests for more than fewRows; each halves the limit, because large rows may follow small ones
+}
+
+func (p *pager) size(from int) int {
+	rowBytes := int(p.rowBytes.Load())
+	if from == 0 || rowBytes == 0 {
+		return fewRows
+	}
+	return max(fewRows, min(loadBytes/rowBytes, manyRows>>p.timeouts.Load()))
+}
+
+func (p *pager) noteAnswer(rows [][]byte) {
+	bytes := 0
+	for _, row := range rows {
+		bytes += len(row)
+	}
+	p.rowBytes.Store(int64(bytes / max(1, len(rows))))
+}
+
+func (p *pager) noteFailure(ctx context.Context, asked int) {
+	if asked > fewRows && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		p.timeouts.Add(1)
+	}
+}
 
 // workName is the name of such a row. It is part of the stored format. The number has a fixed width,
 // and comes with a prefix of its own, so no two clusters have a name in common.
@@ -45,13 +75,14 @@ func (s *sqlStore) workName(row int) string {
 }
 
 func (s *sqlStore) LoadWork(ctx context.Context, from int) ([][]byte, []string, error) {
-	place, names := map[string]int{}, make([]any, rowsPerLoad)
+	size := s.pager.size(from)
+	place, names := map[string]int{}, make([]any, size)
 	for i := range names {
 		names[i], place[s.workName(from+i)] = s.workName(from+i), i
 	}
-	work, versions, n := make([][]byte, rowsPerLoad), make([]string, rowsPerLoad), 0
+	work, versions, n := make([][]byte, size), make([]string, size), 0
 	err := s.do(ctx, "read the finished work of", func(ctx context.Context, conn *connection, stmts *statements) error {
-		rows, err := conn.QueryContext(ctx, stmts.loadWork, names...)
+		rows, err := conn.QueryContext(ctx, stmts.loadWork(size), names...)
 		if err != nil {
 			return err
 		}
@@ -67,8 +98,10 @@ func (s *sqlStore) LoadWork(ctx context.Context, from int) ([][]byte, []string, 
 		return rows.Err()
 	})
 	if err != nil {
+		s.pager.noteFailure(ctx, size)
 		return nil, nil, err
 	}
+	s.pager.noteAnswer(work[:n])
 	return work[:n], versions[:n], nil
 }
 

@@ -259,6 +259,7 @@ func (r *Replica) Tick(given, done uint64) {
 	r.notices.tick(!r.leads() || r.beat == r.ticks)
 	r.dispatch(r.proposals.expire(r.moment))
 	r.failUnsaved(arbiterPatience, failure.WorkUnsaved)
+	r.saveOldStarts()
 	r.expireForwards()
 	r.expireReads()
 	r.dispatch(r.changes.expire(r.moment))

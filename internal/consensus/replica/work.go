@@ -47,7 +47,9 @@ type SavedWork struct {
 // unsavedWork belongs to one term of a leader.
 type unsavedWork struct {
 	changed map[string]bool
-	calls   []unsavedCall // the oldest first
+	// startedAt is when the first run began whose start is in changed; zero if there is none.
+	startedAt time.Time
+	calls     []unsavedCall // the oldest first
 	// pending has the writes whose callers have not heard of their success. A call may fail long before a slow arbiter has
 	// saved its entry. So its retry waits for that same entry, and not for its own.
 	pending map[recordWrite]pendingWrite
@@ -93,7 +95,8 @@ func IsRecord(lock, owner string, m command.Metadata) bool {
 
 func isUntil(p command.Pair) bool { return p.Key == input.UntilKey }
 
-// noteWork takes locks that this leader's entry has changed.
+// noteWork takes locks that this leader's entry has changed. Unless a caller waits for it, a change is saved with
+// the next one that has such a caller, or with the next renewal of the arbiter's record.
 func (r *Replica) noteWork(locks ...string) {
 	if r.cfg.SaveWork == nil || !r.leads() {
 		return
@@ -104,9 +107,25 @@ func (r *Replica) noteWork(locks ...string) {
 				r.work.changed = map[string]bool{}
 			}
 			r.work.changed[lock] = true
-			r.cfg.SaveWork()
+			if l := r.table.Peek(lock); r.work.startedAt.IsZero() && l.Held() && isStartOfRun(&l) {
+				r.work.startedAt = r.now
+			}
 		}
 	}
+}
+
+// maxStartDelay is how long the start of a run waits for another save. A short run is over by then, and needs none for its start.
+const maxStartDelay = 250 * time.Millisecond
+
+func (r *Replica) saveOldStarts() {
+	if w := &r.work; !w.startedAt.IsZero() && r.now.Sub(w.startedAt) >= maxStartDelay {
+		w.startedAt = time.Time{}
+		r.cfg.SaveWork()
+	}
+}
+
+func isStartOfRun(l *command.Lock) bool {
+	return input.IsJobOwner(l.Owner) && slices.Contains(l.Metadata, command.Pair{Key: input.JobStateKey, Value: input.JobStarted})
 }
 
 // showsRecord reports whether a result would tell its caller that finished work, or a job's pause, is recorded.
@@ -114,7 +133,7 @@ func (r *Replica) noteWork(locks ...string) {
 func (r *Replica) showsRecord(c *Call, res *command.Result) bool {
 	l := &res.Lock
 	isStored := r.cfg.SaveWork != nil && c.returnsGrant(res.Code) && IsRecord(l.ID, l.Owner, l.Metadata)
-	return isStored && !(input.IsJobOwner(l.Owner) && slices.Contains(l.Metadata, command.Pair{Key: input.JobStateKey, Value: input.JobStarted}))
+	return isStored && !isStartOfRun(l)
 }
 
 func writeOf(c *Call, res *command.Result) recordWrite {
@@ -194,7 +213,7 @@ func (r *Replica) takeWork(now command.Time) Work {
 		}
 		w.Changed = append(w.Changed, record)
 	}
-	r.work.changed = nil
+	r.work.changed, r.work.startedAt = nil, time.Time{}
 	return w
 }
 

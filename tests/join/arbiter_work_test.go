@@ -132,6 +132,23 @@ func TestGracefulStopSavesTheLastChanges(t *testing.T) {
 	})
 }
 
+// Otherwise it would wait for the next renewal of the arbiter's record.
+func TestStartOfALongRunReachesTheArbiterSoon(t *testing.T) {
+	onBothStores(t, 1, func(t *testing.T, s *site) {
+		s.runsOnce("first", time.Hour)
+		started := &client.AcquireRequest{
+			LockID: "run:done", ClientID: input.JobOwner, TTL: time.Hour, Metadata: map[string]string{input.JobStateKey: input.JobStarted},
+		}
+		_, err := s.remote.Acquire(t.Context(), started)
+		check(t, err)
+		time.Sleep(500 * time.Millisecond)
+		s.replaceAll(s.Kill)
+		if record, err := s.remote.GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: started.LockID}); err != nil || record.OwnerID == "" {
+			t.Errorf("the crash has lost the record: %v", err)
+		}
+	})
+}
+
 func TestOnceWaitsOutAnOutageOfTheArbiter(t *testing.T) {
 	mostlyIdle(t)
 	onBothStores(t, 3, func(t *testing.T, s *site) {

@@ -52,7 +52,7 @@ func PackGrants(snapshot []byte, pause time.Duration) (*Grants, error) {
 // PutGrants moves grants into rows without records, and returns what the record says of them when those are saved.
 func (s *Rows) PutGrants(g *Grants) *Grants {
 	digest := sha256.Sum256(g.Packed)
-	free := slices.DeleteFunc(slices.Clone(s.rows), func(r *storedRow) bool { return len(r.records) > 0 })
+	free := slices.DeleteFunc(slices.Clone(s.rows), func(r *storedRow) bool { return r.bytes > 0 })
 	for number, packed := range slices.Collect(slices.Chunk(g.Packed, partBytes)) {
 		if number == len(free) {
 			free = append(free, s.addRow())

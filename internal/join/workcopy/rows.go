@@ -3,19 +3,21 @@ package workcopy
 import (
 	"cmp"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
 
-// rowBytes is the size at which a row takes no more records. It bounds what one change costs.
-const rowBytes = 8 << 10
+// A binary log has a whole row twice for each write. So a row that is saved takes new records only up to
+// smallRowBytes. Records that come together share a write, up to rowBytes.
+const smallRowBytes, rowBytes = 1 << 10, 8 << 10
 
 // Rows is what a leader knows of the numbered rows of a store. Each record is in one row, and stays there.
 // So each write is complete by itself, and no row needs to be deleted: new records fill those that have emptied.
+// Most records that end stay in the store for a while: see leftovers.go.
 //
 // The leader loads all rows, reconciles them with its table, and from then on puts the changes in.
 type Rows struct {
@@ -24,10 +26,16 @@ type Rows struct {
 
 	rows  []*storedRow // by number
 	rowOf map[string]*storedRow
-	open  *storedRow // takes the new records
-	due   []*storedRow
-	// ended has the records to remove when the others are saved, because a job releases a record once it has written the next.
-	ended map[string]*storedRow
+	ofJob map[string][]string // the locks of each job's records
+	// These take the new records. A job's are short-lived, so beside those of Once they would fill rows with leftovers.
+	openForJobs, openForOnce *storedRow
+	spare                    []*storedRow // were almost empty when they came here
+	due                      []*storedRow
+	// ended has the records to end when the others are saved, because a job releases a record once it has written the next.
+	// It is true for those that must leave the store in any case.
+	ended        map[string]bool
+	lastEnded    []string // the locks that the last Put has ended
+	now, sweptAt command.Time
 	// unchecked has the rows that were written since Witnesses has yielded them, and last the latest of all.
 	unchecked map[*storedRow]bool
 	last      *storedRow
@@ -40,14 +48,18 @@ type storedRow struct {
 	written Copy // only its term and index
 	records map[string]storedRecord
 	grants  *GrantsPart
-	bytes   int
+	bytes   int // without the leftovers
 	isDue   bool
+	isSpare bool
+	// sweepAt is when the row is written only to drop its leftovers; 0 without any.
+	sweepAt command.Time
 }
 
 // storedRecord has its end in place of the time that is left.
 type storedRecord struct {
 	fsm.Record
-	end command.Time
+	end        command.Time
+	isLeftover bool
 }
 
 // A Write is a compare-and-swap of one row.
@@ -60,7 +72,10 @@ type Write struct {
 
 // NewRows begins without any rows. sign is nil without a secret.
 func NewRows(record uint64, sign func([]byte) [][]byte) *Rows {
-	return &Rows{record: record, sign: sign, rowOf: map[string]*storedRow{}, ended: map[string]*storedRow{}, unchecked: map[*storedRow]bool{}}
+	return &Rows{
+		record: record, sign: sign, rowOf: map[string]*storedRow{}, ofJob: map[string][]string{},
+		ended: map[string]bool{}, unchecked: map[*storedRow]bool{},
+	}
 }
 
 // Load takes a row of the store. One that is unreadable, or belongs to another record, is overwritten.
@@ -98,77 +113,104 @@ func (s *Rows) Load(number int, version string, data []byte) {
 		if !isAuthentic {
 			r.Token = 0 // so the table's record replaces it, in its place
 		}
-		s.remove(r.Lock)
-		s.insert(into, storedRecord{r, row.At.Plus(r.Left)})
+		if other := s.rowOf[r.Lock]; other != nil {
+			s.markDue(other)
+		}
+		s.insert(into, storedRecord{Record: r, end: row.At.Plus(r.Left)})
 	}
 }
 
 // Reconcile makes the rows follow a whole table.
 func (s *Rows) Reconcile(records []fsm.Record, now command.Time) {
-	s.ended = maps.Clone(s.rowOf)
+	for lock := range s.rowOf {
+		s.ended[lock] = false
+	}
 	s.Put(records, now)
 }
 
 // Put takes changes. A record without any time left has ended.
 func (s *Rows) Put(records []fsm.Record, now command.Time) {
+	s.now, s.lastEnded = now, nil
 	for _, r := range records {
-		row, next := s.rowOf[r.Lock], storedRecord{r, now.Plus(r.Left)}
+		row, next := s.rowOf[r.Lock], storedRecord{Record: r, end: now.Plus(r.Left)}
 		delete(s.ended, r.Lock)
 		switch {
 		case r.Left <= 0:
-			s.ended[r.Lock] = row
+			s.ended[r.Lock], s.lastEnded = false, append(s.lastEnded, r.Lock)
 			continue
 		case row == nil:
-			row = s.rowWithRoom()
-		case row.records[r.Lock].Token == r.Token && row.records[r.Lock].end == next.end:
+			row = s.rowWithRoom(r.Owner)
+		case row.records[r.Lock].equals(&next):
 			continue
 		}
-		s.remove(r.Lock)
 		s.insert(row, next)
 		s.markDue(row)
 	}
 	s.removeEnded()
 }
 
-func (s *Rows) removeEnded() {
-	if s.IsSaved() && len(s.ended) > 0 {
-		for lock := range s.ended {
-			s.remove(lock)
-		}
-		s.ended = map[string]*storedRow{}
+func (s *Rows) rowWithRoom(owner string) *storedRow {
+	open := &s.openForOnce
+	if input.IsJobOwner(owner) {
+		open = &s.openForJobs
 	}
+	for *open == nil || !(*open).hasRoom() {
+		if len(s.spare) == 0 {
+			s.addRow()
+		}
+		last := len(s.spare) - 1
+		*open, s.spare = s.spare[last], s.spare[:last]
+		(*open).isSpare = false
+	}
+	return *open
 }
 
-// rowWithRoom begins only with a row that is half empty, so that a batch of new records takes few writes.
-func (s *Rows) rowWithRoom() *storedRow {
-	if s.open != nil && s.open.bytes < rowBytes {
-		return s.open
-	}
-	if i := slices.IndexFunc(s.rows, func(r *storedRow) bool { return r.bytes < rowBytes/2 }); i >= 0 {
-		s.open = s.rows[i]
-	} else {
-		s.open = s.addRow()
-	}
-	return s.open
-}
+func (r *storedRow) hasRoom() bool { return r.bytes < smallRowBytes || r.isDue && r.bytes < rowBytes }
 
 func (s *Rows) addRow() *storedRow {
-	s.rows = append(s.rows, &storedRow{number: len(s.rows), records: map[string]storedRecord{}})
-	return s.rows[len(s.rows)-1]
+	row := &storedRow{number: len(s.rows), records: map[string]storedRecord{}}
+	s.rows = append(s.rows, row)
+	s.offer(row)
+	return row
 }
 
+// offer lets new records use a row again if it is almost empty.
+func (s *Rows) offer(row *storedRow) {
+	if row.bytes < smallRowBytes/2 && !row.isSpare {
+		row.isSpare, s.spare = true, append(s.spare, row)
+	}
+}
+
+// insert replaces any record of the same lock.
 func (s *Rows) insert(row *storedRow, r storedRecord) {
+	s.remove(r.Lock)
 	row.records[r.Lock], s.rowOf[r.Lock] = r, row
 	row.bytes += r.size()
+	if job := jobOf(&r.Record); job != "" {
+		s.ofJob[job] = append(s.ofJob[job], r.Lock)
+	}
 }
 
 func (s *Rows) remove(lock string) {
-	if row := s.rowOf[lock]; row != nil {
-		row.bytes -= row.records[lock].size()
-		delete(row.records, lock)
-		delete(s.rowOf, lock)
-		s.markDue(row)
+	row := s.rowOf[lock]
+	if row == nil {
+		return
 	}
+	r := row.records[lock]
+	if !r.isLeftover {
+		row.bytes -= r.size()
+	}
+	delete(row.records, lock)
+	delete(s.rowOf, lock)
+	if job := jobOf(&r.Record); len(s.ofJob[job]) > 1 {
+		s.ofJob[job] = slices.DeleteFunc(s.ofJob[job], func(other string) bool { return other == lock })
+	} else {
+		delete(s.ofJob, job)
+	}
+}
+
+func (r storedRecord) equals(o *storedRecord) bool {
+	return r.Token == o.Token && r.end == o.end && r.isLeftover == o.isLeftover
 }
 
 // size estimates the record's JSON.
@@ -186,10 +228,18 @@ func (s *Rows) markDue(row *storedRow) {
 	}
 }
 
-// Touch makes sure that a row is written, which then says up to which entry the rows are complete.
+// Touch follows a Put with a removal that somebody waits for. No record that has ended there stays in the store.
+// And at least one row is written, which then says up to which entry the rows are complete.
 func (s *Rows) Touch() {
+	for _, lock := range s.lastEnded {
+		if _, waits := s.ended[lock]; waits {
+			s.ended[lock] = true
+		} else if row := s.rowOf[lock]; row != nil {
+			s.markDue(row)
+		}
+	}
 	if s.IsSaved() {
-		s.markDue(s.rowWithRoom())
+		s.markDue(s.rowWithRoom(""))
 	}
 }
 
@@ -201,6 +251,9 @@ func (s *Rows) SaveOne(term, index uint64, now command.Time, swap func(Write) (s
 	row, work := s.due[0], Copy{Term: term, Index: index}
 	records := make([]fsm.Record, 0, len(row.records))
 	for _, r := range row.records {
+		if r.isLeftover {
+			continue
+		}
 		records = append(records, r.Record)
 		one := recordOf(&r.Record)
 		one.Left = time.Duration(r.end - now)
@@ -216,6 +269,7 @@ func (s *Rows) SaveOne(term, index uint64, now command.Time, swap func(Write) (s
 	if err == nil {
 		row.version, row.isDue, s.due, s.complete = version, false, s.due[1:], complete
 		s.unchecked[row], s.last = true, row
+		s.forgetLeftovers(row)
 		s.removeEnded()
 	}
 	return err

@@ -73,7 +73,7 @@ func TestRowsFollowTheTableAndAreReused(t *testing.T) {
 			continue
 		}
 		s.save(t, rows)
-		if !maps.EqualFunc(s.records(t, nil), table, func(token int64, r fsm.Record) bool { return token == r.Token }) || len(s.rows) > 10 {
+		if !maps.EqualFunc(s.records(t, nil), table, func(token int64, r fsm.Record) bool { return token == r.Token }) || len(s.rows) > 40 {
 			t.Fatalf("after %d changes, %d rows differ from the table", token, len(s.rows))
 		}
 	}

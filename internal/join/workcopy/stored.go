@@ -48,8 +48,10 @@ func (s *Stored) Now() command.Time {
 }
 
 // Beyond is Copy.Beyond for all of it, with the TTLs that were left at Now. With an error, some records are missing.
+// It leaves out the leftovers in the rows.
 func (s *Stored) Beyond(term, index uint64) ([]fsm.Record, error) {
 	all, err := s.own.Beyond(term, index)
+	var inRows []fsm.Record
 	for _, row := range s.rows {
 		records, failed := row.Work.Beyond(term, index)
 		err = errors.Join(err, failed)
@@ -58,33 +60,30 @@ func (s *Stored) Beyond(term, index uint64) ([]fsm.Record, error) {
 				r.Left -= command.Span(s.Now() - row.At)
 			}
 			if r.Left > 0 {
-				all = append(all, r)
+				inRows = append(inRows, r)
 			}
 		}
 	}
-	return all, errors.Join(err, s.damage)
+	return append(all, withoutSuperseded(inRows)...), errors.Join(err, s.damage)
 }
 
 // Remaining names all records, if the arbiter has had them all after a log's end. Any other record in that log has been
 // removed since, or was never reported as stored. It returns nil if that is not certain.
 func (s *Stored) Remaining(term, index uint64) map[string]bool {
-	complete, copies := Entry{s.own.Term, s.own.Index}, []*Copy{&s.own}
+	complete := Entry{s.own.Term, s.own.Index}
 	for _, row := range s.rows {
-		complete, copies = later(complete, row.Complete), append(copies, &row.Work)
+		complete = later(complete, row.Complete)
 	}
-	hasAll := s.damage == nil && s.own.LeftOut == 0
-	if !s.IsOwn || !hasAll || !complete.isAfter(Entry{term, index}) {
+	if !s.IsOwn || s.own.LeftOut > 0 || !complete.isAfter(Entry{term, index}) {
+		return nil
+	}
+	records, err := s.Beyond(0, 0)
+	if err != nil {
 		return nil
 	}
 	locks := map[string]bool{}
-	for _, c := range copies {
-		records, err := c.Beyond(0, 0)
-		if err != nil {
-			return nil
-		}
-		for _, r := range records {
-			locks[r.Lock] = true
-		}
+	for _, r := range records {
+		locks[r.Lock] = true
 	}
 	return locks
 }

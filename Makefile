@@ -140,16 +140,16 @@ slow-checks: ## what .ci/run leaves out: the long tests, all of make race, more 
 	$(MAKE) --keep-going -j1 long-only race sim test-install buckets torture compare-check SEEDS=400 DURATION=1m
 
 .PHONY: nightly
-nightly: ## fresh seeds, all rounds, torture, fuzzing, mutants, Wine and the full race run (hours)
-	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long torture torture-join torture-fixed fuzz mutants arbiter-rollout windows race-long SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
+nightly: ## fresh seeds, all rounds, flaky tests, torture, fuzzing, mutants, Wine and the full race run (hours)
+	RAFTLOCK_TEST_SEED=$(or $(RAFTLOCK_TEST_SEED),$(shell date +%s)) $(MAKE) --keep-going -j1 sim long flaky torture torture-join torture-fixed fuzz mutants arbiter-rollout windows race-long SEEDS=5000 RAFTLOCK_JOIN_ROUNDS=10 FUZZTIME=1m
 
 .PHONY: newest-grpc
 newest-grpc: ## test the servers, the clients and the limits on memory with the newest grpc-go
 	scripts/newest-grpc.sh
 
-.PHONY: short20
-short20: ## run the short tests of every package 20 times: finds flaky ones
-	$(GO) test -short -count=20 ./...
+.PHONY: flaky
+flaky: ## look for flaky tests in all modules for DURATION (10m), with more threads than cores
+	scripts/flaky.sh '$(DURATION)' $(MODULES)
 
 .PHONY: lint
 lint: lint-fmt lint-vet lint-static lint-size lint-shell lint-workflows ## gofmt, go vet, staticcheck, gocognit, shellcheck, actionlint

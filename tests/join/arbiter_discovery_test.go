@@ -42,6 +42,18 @@ func TestInstancesFindEachOtherThroughTheRecord(t *testing.T) {
 }
 
 // With Kubernetes' defaults, new pods start when the old ones get their signal.
+// Newcomers that start together all read the record before the first of them has written its application.
+func TestNewcomersThatStartTogetherApplyInOneVisit(t *testing.T) {
+	withoutJoin(t, 1, func(t *testing.T, s *site) {
+		s.Arbiter().Delay(2 * time.Millisecond)
+		start(s.Deployment, 3)
+		time.Sleep(200 * time.Millisecond)
+		if applications := len(s.record().Admission.Applications); applications != 3 {
+			t.Errorf("%d of three have applied for the secret", applications)
+		}
+	})
+}
+
 func TestVotersHandOverWithinFiveSecondsWithoutJoin(t *testing.T) {
 	withoutJoin(t, 3, func(t *testing.T, s *site) {
 		wait, begun := s.BeginStop(s.Instances()...), time.Now()

@@ -113,6 +113,10 @@
 // Then set `certmagic.Default.Storage = lockedStorage{&certmagic.FileStorage{Path: dir}, mutex.New(locks)}`,
 // where all instances share dir.
 //
+// Keep one member and one Set for the life of the process, also if your server reloads its configuration, as
+// Caddy does. Only the set that has taken a lock can unlock it, and a certificate may be issued across a
+// reload. At shutdown, stop certmagic's work, close the Set, and then close the member.
+//
 // For tusd v2, get the module github.com/raftlock/raftlock/mutex/tusdlock, and call
 // `composer.UseLocker(tusdlock.New(locks, "upload/"))`.
 //

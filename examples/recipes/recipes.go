@@ -6,6 +6,8 @@ package recipes
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"log"
 	"time"
 
@@ -111,4 +113,35 @@ func Migrate(ctx context.Context, locks client.RaftLockClient, hasPending func(c
 	return client.Do(ctx, locks, "migrations", up,
 		client.WithWait(time.Hour),
 		client.WithMaxHold(30*time.Minute))
+}
+
+// TryLock takes a lock for a fixed time, and does not renew it. Any instance can release it with Unlock.
+//
+// Each call has a request ID of its own, so the same owner does not get the lock twice.
+//
+// If a machine dies, the lock stays held until its owner releases it, or ttl has passed.
+//
+// Do not use it for work in this process: client.Do tells that work when it has lost the lock.
+func TryLock(ctx context.Context, locks client.RaftLockClient, name, owner string, ttl time.Duration) (bool, error) {
+	_, err := locks.Acquire(ctx, &client.AcquireRequest{LockID: name, ClientID: owner, RequestID: rand.Text(), TTL: ttl})
+	if errors.Is(err, client.ErrLockHeld) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Unlock releases a lock of TryLock, and reports whether that owner had it.
+//
+// If a machine dies during the call, repeat it at another one.
+//
+// Do not use it with an owner's name that several pieces of work share: one could release the lock of the next.
+func Unlock(ctx context.Context, locks client.RaftLockClient, name, owner string) (bool, error) {
+	lock, err := locks.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: name})
+	if errors.Is(err, client.ErrLockNotFound) || err == nil && lock.OwnerID != owner {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	_, err = locks.Release(ctx, &client.ReleaseRequest{LockID: name, ClientID: owner, Version: lock.Version})
+	return err == nil, err
 }

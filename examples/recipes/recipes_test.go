@@ -240,3 +240,26 @@ func TestMigrateNeedsNoClusterIfNothingIsPending(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnerUnlocksAtAnotherInstanceAfterAStopOfAll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.DeployWithArbiter(t, 1)
+		want := func(want bool) func(bool, error) {
+			return func(got bool, err error) {
+				if t.Helper(); got != want || err != nil {
+					t.Fatalf("got %v, %v; want %v", got, err, want)
+				}
+			}
+		}
+		locks := d.Instances()[0].Client()
+		want(false)(Unlock(t.Context(), locks, "order", "web-1"))
+		want(true)(TryLock(t.Context(), locks, "order", "web-1", 3*time.Minute))
+		want(false)(TryLock(t.Context(), locks, "order", "web-1", 3*time.Minute))
+		d.Stop(d.Instances()...)
+		locks = d.Start("").Client()
+		d.Settle()
+		want(false)(Unlock(t.Context(), locks, "order", "web-2"))
+		want(true)(Unlock(t.Context(), locks, "order", "web-1"))
+		want(true)(TryLock(t.Context(), locks, "order", "web-2", 3*time.Minute))
+	})
+}

@@ -453,7 +453,8 @@ func (c *Cluster) Restart(i int) {
 	c.start(i)
 }
 
-// Isolate disconnects member i from all other members until Heal is called.
+// Isolate disconnects member i from all other members until Heal is called. A [Client] that calls this member
+// stays with it, as on its machine. For calls on the other side, use a new Client, or [Cluster.ClientOn].
 func (c *Cluster) Isolate(i int) {
 	if !c.beforeFault("Isolate") {
 		return

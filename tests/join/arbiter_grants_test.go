@@ -402,3 +402,20 @@ func TestOnlyAVouchedMarkSparesTheWait(t *testing.T) {
 		})
 	}
 }
+
+func TestStopDuringAPauseKeepsThePauseAndReportsNoLoss(t *testing.T) {
+	mostlyIdle(t)
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		s.acquireMany(40)
+		_, err := s.remote.Acquire(t.Context(), &client.AcquireRequest{LockID: "named", ClientID: "shop", TTL: time.Hour})
+		check(t, err)
+		s.Kill(s.Instances()...)
+		s.getsReady(s.Start(""))
+		s.Stop(s.Instances()...)
+		s.getsReady(s.Start(""))
+		s.remote = s.Instances()[0].Client()
+		if began := s.record().Began; began.Lost() != "" || began.Pause < longTTL/2 || s.holderOf("named") == "" {
+			t.Errorf("it began with %+v, and %q has the lock with a name", began, s.holderOf("named"))
+		}
+	})
+}

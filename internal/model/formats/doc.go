@@ -190,6 +190,7 @@
 //   - work.other_macs, in the record: A takeover may have changed the secret, so the rows count without their
 //     MACs until the leader has written them again.
 //   - `floor`, in the record: The leader lifts its tokens above this, after it has replaced another record.
+//   - began.has_grants, in the record: The takeover has restored the grants of the closed mark.
 //   - began.reserved, in the record: How many locks have had to wait longer than the pause.
 //   - `pair` with `b` as 0, in the record: The first voter may go on alone while the second catches up.
 //   - `admission`, in the record: How instances share a generated secret. It has its own `version`, 1, the

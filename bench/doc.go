@@ -7,7 +7,7 @@
 //	go run . -parts rates -systems join,do-remote -against a8afdbf4 -roundtrip 150ms
 //
 // go run . -h lists all flags. make compare takes them in ARGS, and rewrites the page unless you
-// give -docs=, -against, -roundtrip or -targets, or only one of the parts rates and silence.
+// give -docs=, -against, -bare, -roundtrip or -targets, or only one of the parts rates and silence.
 //
 // A target is a comparison for which we have set a goal (target.go). Only the terminal shows those,
 // and the ratios of the rates.
@@ -17,7 +17,8 @@
 // Systems take turns, each with a new process, fresh data and a warm-up. CPU includes clients and
 // servers. Clusters share one process with the workers, except in a failover and with a silent leader.
 //
-// Each figure is measured in every round, and each rate for the same time.
+// Each figure is measured in every round, and each rate for the same time. One caller of Do works
+// beside a job, a leader and an open status page, unless you give -bare.
 //
 // # Systems
 //

@@ -57,7 +57,7 @@ func startJoinedWith(ctx context.Context, in *instance, shared string) (cluster 
 			return nil, err
 		}
 	}
-	return leaderFirst(ctx, cluster)
+	return in.leaderFirst(ctx, cluster)
 }
 
 // openJoined starts the instance that has address i.

@@ -19,3 +19,4 @@ func startJoinedRemote(context.Context, *instance) error              { return e
 func startFleet(context.Context, *instance) error                     { return errNoJoin }
 func measureSilence(context.Context, *instance, int) (sample, error)  { return sample{}, errNoJoin }
 func runInstance(context.Context, job) error                          { return errNoJoin }
+func furnished(context.Context, *instance, func() error) error        { return errNoJoin }

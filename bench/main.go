@@ -38,6 +38,7 @@ func run(ctx context.Context) (err error) {
 	parts := flag.String("parts", "rates,silence", "what to measure")
 	flag.IntVar(&p.silences, "silences", 2, "how often the leader goes silent in each round; 0 leaves that out")
 	flag.DurationVar(&p.roundTrip, "roundtrip", 0, "add this round trip to each connection of raftlock, and leave the other systems out")
+	flag.BoolVar(&p.bare, "bare", false, "measure one caller of Do without a job, a leader and an open status page beside it")
 	flag.StringVar(&p.against, "against", "", "also measure each row of raftlock as of this `commit`, which must have Join")
 	flag.StringVar(&p.dir, "dir", ".", "where the systems keep their data; use a real disk, except for make diskless")
 	docs := flag.String("docs", "", "write the tables and charts into this `directory`, which has reference/benchmarks.md and pictures/")
@@ -63,7 +64,7 @@ func run(ctx context.Context) (err error) {
 		return nil
 	}
 	fmt.Print("\n", paragraphs(r.cpuTable(), r.ratioTable(), r.goalTable(), r.targetTable(), r.summary(), r.twinTable()))
-	isPlainRun := p.against == "" && p.roundTrip == 0 && slices.Equal(p.parts, allParts)
+	isPlainRun := p.against == "" && p.roundTrip == 0 && !p.bare && slices.Equal(p.parts, allParts)
 	if *docs == "" || !isPlainRun {
 		return nil
 	}

@@ -20,6 +20,7 @@ type plan struct {
 	duration   time.Duration
 	silences   int // in each round
 	roundTrip  time.Duration
+	bare       bool
 	against    string // a commit, or empty
 	dir        string
 	profiles   string // a directory, or empty
@@ -91,7 +92,7 @@ func (p plan) runTurn(ctx context.Context, t *turn, s system, builds string) err
 
 // turn says what a system does in a round.
 func (p plan) turn(s system, round int) *turn {
-	t := &turn{Dir: p.dir, WarmUp: p.duration / 20, RoundTrip: p.roundTrip, Silences: p.silences}
+	t := &turn{Dir: p.dir, WarmUp: p.duration / 20, RoundTrip: p.roundTrip, Silences: p.silences, Bare: p.bare}
 	add := func(l load, duration time.Duration) {
 		m := measurement{Workers: l.workers, Kind: l.kind, Duration: duration}
 		if p.profiles != "" {

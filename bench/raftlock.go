@@ -86,15 +86,16 @@ func startMembers(ctx context.Context, in *instance, secure *tls.Config) (cluste
 		}
 		cluster = append(cluster, m)
 	}
-	return leaderFirst(ctx, cluster)
+	return in.leaderFirst(ctx, cluster)
 }
 
-func leaderFirst(ctx context.Context, cluster []*embed.Member) ([]*embed.Member, error) {
+func (in *instance) leaderFirst(ctx context.Context, cluster []*embed.Member) ([]*embed.Member, error) {
 	leader, err := awaitLeader(ctx, cluster, func(m *embed.Member) bool { return m.Node().IsLeader() })
 	if err != nil {
 		return nil, err
 	}
 	cluster[0], cluster[leader] = cluster[leader], cluster[0]
+	in.members = cluster
 	return cluster, nil
 }
 

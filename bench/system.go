@@ -126,6 +126,7 @@ type instance struct {
 	do       func(ctx context.Context, lock string) error // if set, it makes the pairs, and waits for the lock
 	client   client.Client                                // nil in other systems than raftlock
 	childCPU func(context.Context) (time.Duration, error) // nil without a child process
+	members  []*embed.Member                              // of raftlock, with the leader first
 	fleet    []*instance                                  // if set, the workers are spread over these clients
 	closers  []func() error
 }

@@ -19,6 +19,7 @@ type turn struct {
 	WarmUp       time.Duration
 	RoundTrip    time.Duration
 	Silences     int
+	Bare         bool          // one caller of Do gets no furniture
 	Measurements []measurement // those that need a cluster of their own come last
 }
 
@@ -74,20 +75,30 @@ func (t *turn) measure(ctx context.Context, s system, in *instance, measurements
 	if err != nil {
 		return fmt.Errorf("acquire the first lock: %w", err)
 	}
-	for i, m := range measurements {
-		runtime.GC()
-		if _, err := m.load().measure(ctx, in, t.WarmUp); err != nil {
-			return fmt.Errorf("warm up %v: %w", m.load(), err)
+	for i := range measurements {
+		m := &measurements[i]
+		measure := func() error { return t.measureRate(ctx, in, m) }
+		if isOneCallerOfDo := m.Workers == 1 && in.do != nil; isOneCallerOfDo && !t.Bare {
+			err = furnished(ctx, in, measure)
+		} else {
+			err = measure()
 		}
-		err := profiled(m.Profile, func() (err error) {
-			measurements[i].Result, err = m.load().measure(ctx, in, m.Duration)
-			return err
-		})
 		if err != nil {
 			return fmt.Errorf("measure %v: %w", m.load(), err)
 		}
 	}
 	return release(ctx)
+}
+
+func (t *turn) measureRate(ctx context.Context, in *instance, m *measurement) error {
+	runtime.GC()
+	if _, err := m.load().measure(ctx, in, t.WarmUp); err != nil {
+		return fmt.Errorf("warm up: %w", err)
+	}
+	return profiled(m.Profile, func() (err error) {
+		m.Result, err = m.load().measure(ctx, in, m.Duration)
+		return err
+	})
 }
 
 // profiled calls work. Unless name is empty, it writes a CPU profile to that file.

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/raftlock/raftlock/bench/internal/furniture"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
-	"github.com/raftlock/raftlock/schedule"
 )
 
 // A feature starts what a load needs in one instance, until ctx ends. It returns the call that the load makes.
@@ -25,7 +25,7 @@ type feature func(ctx context.Context, m *embed.Member, r role) (pairFunc, error
 
 var features = map[string]feature{
 	"":     func(_ context.Context, m *embed.Member, _ role) (pairFunc, error) { return pairAt(m), nil },
-	"read": reads, "done": finishedWork, "http": httpPairs, "page": openPage, "jobs": idleJobs,
+	"read": reads, "done": finishedWork, "http": httpPairs, "jobs": idleJobs,
 	"leaders": idleLeaders, "records": manyRecords,
 }
 
@@ -93,22 +93,10 @@ func httpPairs(ctx context.Context, m *embed.Member, _ role) (pairFunc, error) {
 	}, nil
 }
 
-// openPage keeps the status page of the first instance open.
-func openPage(ctx context.Context, m *embed.Member, r role) (pairFunc, error) {
-	if r.Number == 0 {
-		go keep(ctx, func() error {
-			return serveHTTPS(ctx, m, m.StatusHandler())(ctx, http.MethodGet, "/?format=events", "", io.Discard)
-		})
-	}
-	return pairAt(m), nil
-}
-
 // idleJobs returns when all jobs have their records, and the log has stopped growing.
 func idleJobs(ctx context.Context, m *embed.Member, _ role) (pairFunc, error) {
 	for i := range jobs {
-		go keep(ctx, func() error {
-			return schedule.Run(ctx, m.Client(), fmt.Sprint("job-", i), "@yearly", func(context.Context, time.Time, int64) error { return nil })
-		})
+		go furniture.IdleJob(ctx, m.Client(), fmt.Sprint("job-", i))
 	}
 	return pairAt(m), await(ctx, func() bool {
 		before := m.Metrics(ctx)
@@ -120,9 +108,7 @@ func idleJobs(ctx context.Context, m *embed.Member, _ role) (pairFunc, error) {
 // idleLeaders has each instance campaign for all names.
 func idleLeaders(ctx context.Context, m *embed.Member, _ role) (pairFunc, error) {
 	for i := range leaders {
-		go keep(ctx, func() error {
-			return client.Lead(ctx, m.Client(), fmt.Sprint("leader-", i), func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil })
-		})
+		go furniture.IdleLeader(ctx, m.Client(), fmt.Sprint("leader-", i))
 	}
 	err := await(ctx, func() bool { return m.Metrics(ctx).Locks.Held >= leaders })
 	time.Sleep(settle)
@@ -154,18 +140,18 @@ func finish(ctx context.Context, m *embed.Member, n int) error {
 	return calls.Wait()
 }
 
-// keep ends the instance if work ends before ctx, because the figures would then be too good.
-func keep(ctx context.Context, work func() error) {
-	if err := work(); ctx.Err() == nil {
-		panic(fmt.Sprint("the work beside the load has ended: ", err))
-	}
-}
-
 // serveFeatures is serve for a member. An order with another feature ends the one before.
 func serveFeatures(ctx context.Context, m *embed.Member, r role) error {
 	current, call, stop := "", pairAt(m), func() {}
 	defer func() { stop() }()
+	var beside furnishing
+	defer beside.remove()
 	return serveOrders(func(o order) (result outcome, err error) {
+		if o.Bare {
+			beside.remove()
+		} else if err := beside.add(ctx, m, r); err != nil {
+			return result, err
+		}
 		if o.Feature != current {
 			stop()
 			life, cancel := context.WithCancel(ctx)
@@ -179,4 +165,23 @@ func serveFeatures(ctx context.Context, m *embed.Member, r role) error {
 		result.Entries = m.Metrics(ctx).Raft.CommitIndex - first
 		return result, nil
 	})
+}
+
+// furnishing is the furniture of one instance. Only the first has its page open.
+type furnishing struct{ stop func() }
+
+func (f *furnishing) add(ctx context.Context, m *embed.Member, r role) (err error) {
+	if f.stop == nil {
+		f.stop, err = furniture.Start(ctx, m, r.Number == 0)
+		time.Sleep(time.Second) // its start does not count
+	}
+	return err
+}
+
+func (f *furnishing) remove() {
+	if f.stop != nil {
+		f.stop()
+		f.stop = nil
+		time.Sleep(time.Second) // nor does its end
+	}
 }

@@ -21,6 +21,7 @@ type load struct {
 	name     string
 	rate     int // pairs a second, of all instances
 	busyDisk bool
+	bare     bool   // without the furniture
 	feature  string // a key of features
 }
 
@@ -30,12 +31,13 @@ const callLimit = 10 * time.Second
 func parseLoads(list string) (loads []load, _ error) {
 	for name := range strings.SplitSeq(list, ",") {
 		number, busyDisk := strings.CutSuffix(name, "+disk")
+		number, bare := strings.CutSuffix(number, "+bare")
 		number, feature, _ := strings.Cut(number, "+")
 		rate, err := strconv.Atoi(number)
 		if number != "idle" && (err != nil || rate < 1) || features[feature] == nil {
-			return nil, fmt.Errorf("bad load %q: want idle or a positive number, then perhaps +read, +done, +http, +page or +jobs, then perhaps +disk", name)
+			return nil, fmt.Errorf("bad load %q: want idle or a positive number, then perhaps +read, +done, +http, +leaders, +jobs or +records, then perhaps +bare, then perhaps +disk", name)
 		}
-		loads = append(loads, load{name, rate, busyDisk, feature})
+		loads = append(loads, load{name, rate, busyDisk, bare, feature})
 	}
 	return loads, nil
 }
@@ -45,6 +47,7 @@ type order struct {
 	Rate     float64
 	Duration time.Duration
 	Feature  string
+	Bare     bool
 }
 
 // outcome answers an order.

@@ -6,10 +6,13 @@
 // docs/reference/benchmarks.md describes the method.
 //
 //	go run ./ordinary -against 25a96b0a -loads idle,300 -rounds 5
-//	go run ./ordinary -systems raftlock -loads idle,300+read,300+done,300+http,10+page,idle+jobs
+//	go run ./ordinary -systems raftlock -loads idle,300+read,300+done,300+http,300+bare,idle+jobs
+//
+// Each instance of raftlock also has an idle job and takes part in an election, and one has its status page
+// open. A load that ends with +bare runs without those.
 //
 // A load can name a feature of raftlock. With +read, +done and +http, each call is GetLockInfo, Once for
-// work that is done, or a pair over HTTPS. With +page the status page is open. With +leaders 1 000 leaders
+// work that is done, or a pair over HTTPS. With +leaders 1 000 leaders
 // are idle, with +jobs 5 000 jobs, and with +records the table has 100 000 records of Once. Put the last two
 // at the end, because their records stay.
 //
@@ -62,7 +65,7 @@ func run(ctx context.Context) (err error) {
 	var p plan
 	cache, _ := os.UserCacheDir() // without one, the directory for temporary files is used
 	kinds := flag.String("systems", "floor,raftlock,redis", "the systems; ratios refer to the first")
-	loads := flag.String("loads", "idle,30,300,300+disk", "calls a second; +read, +done, +http, +page, +leaders, +jobs or +records chooses a feature; +disk adds a writer to the same disk")
+	loads := flag.String("loads", "idle+bare,idle,30,300,300+disk", "calls a second; +read, +done, +http, +leaders, +jobs or +records chooses a feature; +bare leaves out the job, the leader and the open page; +disk adds a writer to the same disk")
 	against := flag.String("against", "", "also measure raftlock as of this `commit`, or a build of this program at this absolute path")
 	flag.IntVar(&p.rounds, "rounds", 3, "how often each system has its turn")
 	flag.DurationVar(&p.duration, "duration", 5*time.Second, "of each load in a turn")

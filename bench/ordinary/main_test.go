@@ -4,6 +4,7 @@ package main
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,14 @@ func TestTheFloorIsMeasured(t *testing.T) {
 	}
 	if r := results[0]; r.cpu <= 0 || r.p50 <= 0 || r.memory <= 0 || r.failed > 0 {
 		t.Errorf("got %+v", r)
+	}
+}
+
+func TestLoadsAreFurnishedUnlessTheyAreBare(t *testing.T) {
+	loads, err := parseLoads("300,30+read+bare+disk")
+	want := []load{{name: "300", rate: 300}, {name: "30+read+bare+disk", rate: 30, busyDisk: true, bare: true, feature: "read"}}
+	if err != nil || !slices.Equal(loads, want) {
+		t.Errorf("got %+v, %v", loads, err)
 	}
 }
 

@@ -141,7 +141,7 @@ func (s *service) collect() (all outcome, _ error) {
 }
 
 func (s *service) measure(l load, duration time.Duration) (_ result, err error) {
-	if _, err := s.order(order{Feature: l.feature}); err != nil { // its start does not count
+	if _, err := s.order(order{Feature: l.feature, Bare: l.bare}); err != nil { // its start does not count
 		return result{}, err
 	}
 	if l.busyDisk {
@@ -152,7 +152,7 @@ func (s *service) measure(l load, duration time.Duration) (_ result, err error) 
 	if err != nil {
 		return result{}, err
 	}
-	done, err := s.order(order{float64(l.rate) / instances, duration, l.feature})
+	done, err := s.order(order{float64(l.rate) / instances, duration, l.feature, l.bare})
 	if err != nil {
 		return result{}, err
 	}

@@ -21,6 +21,10 @@ bucket-table: ## the main rows of one-call-table with a bucket as the arbiter (r
 arbiter-cost: ## measure the arbiter's writes and bytes a day in PostgreSQL and MariaDB (Linux, 24 minutes)
 	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 40m -run '^TestArbiterCost$$' . -servers -arbiter.cost 5m
 
+.PHONY: work-cost
+work-cost: ## count what jobs and Once write to PostgreSQL, MariaDB and a bucket, in virtual time (Linux, 3 minutes)
+	$(GO) -C $(STORES) test -vet=off -count=1 -v -run '^TestCostOfFinishedWork$$' . -servers -arbiter.work
+
 .PHONY: bench
 bench: ## run the benchmarks (BENCH=regexp, BENCHPKGS=packages)
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem $(BENCHPKGS)
@@ -60,8 +64,8 @@ ordinary: ## measure a lock at ordinary rates, beside its bare messages and Redi
 	$(GO) -C bench run -exec $(CURDIR)/scripts/own-network.sh ./ordinary $(ARGS)
 
 .PHONY: features
-features: ## count what reads, Once, HTTP, the status page, idle leaders and jobs cost (Linux, 3 minutes; ARGS=flags)
-	$(MAKE) ordinary ARGS='-systems raftlock -loads idle,300,300+read,300+done,300+http,10+page,idle+leaders,idle+jobs $(ARGS)'
+features: ## count what reads, Once, HTTP, idle leaders and jobs cost beside a job, a leader and an open page (Linux, 3 minutes; ARGS=flags)
+	$(MAKE) ordinary ARGS='-systems raftlock -loads idle+bare,300+bare,idle,300,300+read,300+done,300+http,idle+leaders,idle+jobs $(ARGS)'
 
 .PHONY: diskless
 diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)

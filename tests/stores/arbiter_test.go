@@ -43,6 +43,7 @@ func checkArbiter(t *testing.T, d database) {
 		}
 	})
 	t.Run("row of finished work", func(t *testing.T) { checkWorkRow(t, d, pool) })
+	t.Run("many small rows", func(t *testing.T) { checkManyWorkRows(t, openArbiter(t, d, pool, "many")) })
 	t.Run("finished work", func(t *testing.T) { checkFinishedWork(t, d) })
 	t.Run("exhausted pool", func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -76,6 +77,26 @@ func checkArbiter(t *testing.T, d database) {
 		wantText(t, err, "the columns of arbiter.Schema")
 		execAll(t, pool, "DROP TABLE raftlock_arbiter")
 	})
+}
+
+// The rows have gaps, to save writes.
+func checkManyWorkRows(t *testing.T, store arbiter.Store) {
+	const step, last = 100, 2000
+	rows := store.(arbiter.WorkStore)
+	must(t, store.Swap(t.Context(), "", []byte("record")))
+	for row := 0; row <= last; row += step {
+		_, err := rows.SwapWork(t.Context(), row, "", []byte(strings.Repeat("w", 1+row)))
+		must(t, err)
+	}
+	var all [][]byte
+	for range 4 {
+		work, _, err := rows.LoadWork(t.Context(), len(all))
+		must(t, err)
+		all = append(all, work...)
+	}
+	if len(all) != last+1 || len(all[last/2]) != 1+last/2 {
+		t.Errorf("four requests have read %d rows", len(all))
+	}
 }
 
 func checkWorkRow(t *testing.T, d database, pool *sql.DB) {

@@ -186,7 +186,7 @@ func TestClusterOnEachKindOfBucket(t *testing.T) {
 // TestRequestsOfAJob checks the guide's figure for a run.
 func TestRequestsOfAJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const runs, writesPerRun = 10, 5
+		const runs, writesPerRun = 10, 2
 		bucket := new(s3test.Fake)
 		o := newOutage(t, recordIn(bucket), "")
 		o.start(3)

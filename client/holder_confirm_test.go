@@ -61,14 +61,17 @@ func TestGrantForTheDefaultTTLThatWaitedForALeaderKeepsItsTime(t *testing.T) {
 	}
 }
 
-// grantAtFollower returns a client in process at a follower, and releases the lock "l" in a
-// second. A wait of that client gets the grant, and then reads its end. That is when then runs.
+// waitThatNeedsARead is so long that the clocks' drift makes a follower ask for the end of any grant.
+const waitThatNeedsARead = 260 * time.Second
+
+// grantAtFollower returns a client in process at a follower, and releases the lock "l" after
+// waitThatNeedsARead. A wait of that client gets the grant, and then reads its end. That is when then runs.
 func (s *served) grantAtFollower(then func()) client.Client {
 	held, leader := s.holdLock(), s.Leader()
 	follower := (leader + 1) % 3
-	s.Delay(leader, follower, 20*time.Millisecond, 0)
 	c, holder := s.Node(follower).Client(), s.Node(leader).Client()
-	time.AfterFunc(time.Second, func() {
+	time.AfterFunc(waitThatNeedsARead, func() {
+		s.Delay(leader, follower, 20*time.Millisecond, 0)
 		_, _ = holder.Release(s.t.Context(), &client.ReleaseRequest{LockID: "l", ClientID: "holder", Version: held.Version})
 		time.AfterFunc(30*time.Millisecond, then)
 	})
@@ -81,7 +84,7 @@ func TestCallThatIsCancelledWhileItReadsItsEndIsWithdrawn(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		c := s.grantAtFollower(cancel)
-		_, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", Wait: true, TTL: time.Hour})
+		_, err := c.Acquire(ctx, &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", Wait: true, WaitTimeout: 2 * waitThatNeedsARead, TTL: time.Hour})
 		is(t, "the error", err, context.Canceled, client.ErrOutcomeUnknown)
 		time.Sleep(time.Second)
 		isFree(t, c, "l")
@@ -94,7 +97,7 @@ func TestWaitOfAClosedClientLearnsItsEnd(t *testing.T) {
 	serve(t, func(t *testing.T, s *served) {
 		c := s.grantAtFollower(func() {})
 		time.AfterFunc(time.Second/2, func() { _ = c.Close() })
-		req := &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", Wait: true, TTL: time.Hour}
+		req := &client.AcquireRequest{LockID: "l", ClientID: "me", RequestID: "r", Wait: true, WaitTimeout: 2 * waitThatNeedsARead, TTL: time.Hour}
 		lock := must[*client.AcquireResult](t)(c.Acquire(t.Context(), req)).Lock
 		equal(t, "what is left", time.Until(lock.ExpiresAt).Round(time.Minute), time.Hour)
 	})
@@ -336,7 +339,7 @@ func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
 	})
 	t.Run("nothing", func(t *testing.T) { // over the network, the end counts from before the wait
 		serve(t, func(t *testing.T, s *served) {
-			only := addressOf(hangsAtTheGrant(t, s.Cluster, time.Minute))
+			only := addressOf(hangsAtTheGrant(t, s.Cluster, waitThatNeedsARead))
 			dial := func(ctx context.Context, address string) (net.Conn, error) {
 				if address != only {
 					return nil, errors.New("no route")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
@@ -33,6 +34,10 @@ var furniture = map[string]func(context.Context, client.Client){
 		_ = set.Do(ctx, "kept", noWork)
 		<-ctx.Done()
 		_ = set.Close(context.WithoutCancel(ctx))
+	},
+	"an open page": func(ctx context.Context, cl client.Client) {
+		for range overview.Follow(ctx, cl, "") {
+		}
 	},
 	"an election": func(ctx context.Context, cl client.Client) {
 		_ = client.Lead(ctx, cl, "leader", func(ctx context.Context, _ int64) error { <-ctx.Done(); return nil })

@@ -28,8 +28,9 @@ skipped for a success with another --every prints a warning. To keep two jobs fr
 at the same time, give both --and with the name of a common lock.
 
 The job is done if COMMAND exits with 0, and raftlock gets no signal to terminate before the
-processes that it left running have ended. They are terminated after --linger. COMMAND runs at
-least once, not exactly once: if its machine dies before the success is recorded, it runs again.
+processes that it left running have ended. They are terminated after --linger. A SIGHUP that
+COMMAND outlives by 5s is a reload, and no such signal. COMMAND runs at least once, not exactly
+once: if its machine dies before the success is recorded, it runs again.
 
 COMMAND runs under the lock NAME. The exit codes are those of raftlock lock, except:
 

@@ -18,6 +18,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // ends runs a command line, and checks its exit code and what it says on standard error.
@@ -122,6 +123,33 @@ func TestOnceCommandThatIsToldToEnd(t *testing.T) {
 	}
 	if _, token := f.holder("job:done"); token != 0 {
 		t.Error("a success was recorded")
+	}
+}
+
+func TestLongOnceCommandThatReloads(t *testing.T) {
+	testsize.LongOnly(t)
+	t.Parallel()
+	f := newFleet(t, 1, nil)
+	const script = `trap 'sleep 6; : >reloaded' HUP; trap 'exit 0' TERM; : >ready; until [ -e go ]; do sleep 0.02; done`
+	run := func(name string) *program {
+		p := f.raftlock("once", name, "--every=1h", "--", "sh", "-c", script)
+		p.Dir = t.TempDir()
+		p.start()
+		eventually(t, "the script has its handlers", func() bool { return exists(filepath.Join(p.Dir, "ready")) })
+		send(t, p.Process.Pid, unix.SIGHUP)
+		return p
+	}
+	finishes, stops := run("finishes"), run("stops")
+	eventually(t, "both have reloaded", func() bool {
+		return exists(filepath.Join(finishes.Dir, "reloaded")) && exists(filepath.Join(stops.Dir, "reloaded"))
+	})
+	touch(t, filepath.Join(finishes.Dir, "go"))
+	if code := finishes.end(); code != 0 || f.ends("once finishes --every 1h -- echo again", 0, "") != "" {
+		t.Errorf("a job with a reload is not done: exit code %d: %s", code, &finishes.err)
+	}
+	send(t, stops.Process.Pid, unix.SIGTERM)
+	if code := stops.end(); code != exit.Signal+int(unix.SIGTERM) || f.ends("once stops --every 1h -- echo again", 0, "") == "" {
+		t.Errorf("a reload has hidden a stop: exit code %d: %s", code, &stops.err)
 	}
 }
 

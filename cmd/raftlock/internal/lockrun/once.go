@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -58,10 +60,36 @@ func (t *jobRun) Err() error            { return context.Cause(t.ctx) }
 
 var errNotDone = errors.New("the job is not done")
 
+// stopRequests hears the signals that ask a job to end. SIGHUP may be a reload, so it must not take the place of another.
+type stopRequests struct{ all, certain chan os.Signal }
+
+func hearStopRequests() stopRequests {
+	r := stopRequests{make(chan os.Signal, 1), make(chan os.Signal, 1)}
+	signal.Notify(r.all, exit.Heeded(endings()...)...)
+	signal.Notify(r.certain, slices.DeleteFunc(exit.Heeded(endings()...), func(sig os.Signal) bool { return sig == syscall.SIGHUP })...)
+	return r
+}
+
+func (r stopRequests) close() {
+	signal.Stop(r.certain)
+	signal.Stop(r.all)
+}
+
+// first closes r, and returns the signal that has asked the job to end, or nil.
+func (r stopRequests) first(result supervise.Result) os.Signal {
+	r.close() // now the channels have every signal that has come
+	switch {
+	case len(r.certain) > 0:
+		return <-r.certain
+	case len(r.all) > 0 && !result.Reloaded:
+		return <-r.all
+	}
+	return nil
+}
+
 func (o *Once) runJob(s *invocation) error {
-	told := make(chan os.Signal, 1)
-	signal.Notify(told, exit.Heeded(endings()...)...)
-	defer signal.Stop(told)
+	requests := hearStopRequests()
+	defer requests.close()
 	ctx, cancel := context.WithCancel(context.Background()) // not of cmd: a signal may be the command's
 	defer cancel()
 	var t *jobRun
@@ -89,7 +117,7 @@ func (o *Once) runJob(s *invocation) error {
 		o.releaseRest(s) // the job is done; at the end of --wait, Once releases in the background
 		return nil
 	}
-	return o.runTurn(s, t, told, finished, cancel)
+	return o.runTurn(s, t, requests, finished, cancel)
 }
 
 // watchPeriod calls giveUp if another client holds the lock when the next call is due, unless --try or --wait
@@ -194,16 +222,16 @@ func (o *Once) outlastOutage(ctx context.Context, call func(period time.Duration
 // runTurn runs the command, and has its success recorded. A command that was told to end
 // may exit with 0 although it has stopped halfway. That is no success. A run whose leftover processes were
 // terminated fails, but counts as done: a repeat would do the command's work again, and end in the same way.
-func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <-chan error, giveUp func()) error {
+func (o *Once) runTurn(s *invocation, t *jobRun, requests stopRequests, finished <-chan error, giveUp func()) error {
 	result, err := o.supervise(s, t)
 	// During an outage, Once tries to record until the hold expires. A signal ends that
 	// after the present attempt.
 	later, stop := signal.NotifyContext(context.Background(), exit.Heeded(endings()...)...)
 	defer stop()
-	signal.Stop(told) // now it has every signal that has come
+	told := requests.first(result)
 	exited := err == nil && result.Reason == supervise.ByItself && result.State.Success()
 	lost := grantIsOver(t.Err()) // if the hold has only expired, that was after the command's end
-	if exited && !lost && len(told) == 0 {
+	if exited && !lost && told == nil {
 		t.result <- nil
 		defer context.AfterFunc(later, giveUp)()
 		return s.withInterrupt(result, o.succeeded(s.witness, result, <-finished))
@@ -218,8 +246,7 @@ func (o *Once) runTurn(s *invocation, t *jobRun, told chan os.Signal, finished <
 	case result.Reason == supervise.ByItself && (lost || s.witness.takenAway()):
 		end = exit.New(exit.Lost, fmt.Errorf("the lock %s was lost before the command finished: the job does not count as done", o.what()))
 	case exited:
-		sig := <-told
-		end = exit.New(exit.Signal+exit.SignalNumber(sig), fmt.Errorf("the command received a signal (%v): the job %s does not count as done", sig, o.name))
+		end = exit.New(exit.Signal+exit.SignalNumber(told), fmt.Errorf("the command received a signal (%v): the job %s does not count as done", told, o.name))
 	}
 	return s.withInterrupt(result, end)
 }

@@ -81,6 +81,7 @@ type supervisor struct {
 	left      []process // those that were seen last; see look
 	cutShort  string    // see Result
 	shutdown  shutdown
+	sighups   sighups
 	insisted  bool      // a second signal has come during the shutdown
 	survivors []process // see noteSurvivors
 
@@ -311,7 +312,7 @@ func (s *supervisor) attend() {
 				s.keepTime(func() { s.stopped(sig) })
 			} else {
 				s.takeAllSignals() // they are not late: the command may have got its own copy, and caught it
-				s.events, s.ended = nil, true
+				s.events, s.ended, s.sighups.commandEnd = nil, true, Now()
 			}
 		case word, ok := <-s.said:
 			s.heard(word, ok)
@@ -465,7 +466,7 @@ func (s *supervisor) finish() (Result, error) {
 	had := s.hadTerminal || s.tty.foreground() == s.child.pid
 	s.leaveTerminal(killed || s.reason != ByItself)
 	return Result{
-		State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted,
+		State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted, Reloaded: s.sighups.wereReloads(),
 		CutShort: s.cutShort, Killed: s.describeKilled(), Stopped: s.shutdown.forced, Broadcast: s.broadcast,
 	}, cmp.Or(refused, err)
 }

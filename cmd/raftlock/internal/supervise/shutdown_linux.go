@@ -35,6 +35,17 @@ type shutdown struct {
 	told       map[int]int // the start time of each process that tellOrphans has told, by pid; nil if that is not in use
 }
 
+// sighups is what tells a reload from a stop, once the command has ended.
+type sighups struct {
+	last       Instant // zero if none has come
+	ofTerminal bool    // one was a hangup
+	commandEnd Instant
+}
+
+func (h sighups) wereReloads() bool {
+	return h.last != 0 && !h.ofTerminal && h.commandEnd >= h.last.Add(answerTime)
+}
+
 // asksToEnd reports whether a signal ends a program that follows the conventions.
 func asksToEnd(sig unix.Signal) bool {
 	return sig == unix.SIGHUP || sig == unix.SIGTERM || isKey(sig)
@@ -46,6 +57,9 @@ func isKey(sig unix.Signal) bool { return sig == unix.SIGINT || sig == unix.SIGQ
 // askToEnd notes such a signal. A second one ends the patience, unless the command is there to answer it.
 func (s *supervisor) askToEnd(sig unix.Signal) {
 	s.stopLingering()
+	if sig == unix.SIGHUP {
+		s.sighups.last, s.sighups.ofTerminal = Now(), s.sighups.ofTerminal || s.hungUp()
+	}
 	d := &s.shutdown
 	switch isEcho := d.signal != 0 && Now() < d.at.Add(echoTime); {
 	case isEcho && sig != unix.SIGTERM:

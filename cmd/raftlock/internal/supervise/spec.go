@@ -129,6 +129,9 @@ type Result struct {
 	Killed string
 	// Stopped says that Spec.Stop was closed before all processes had ended.
 	Stopped bool
+	// Reloaded says that SIGHUP has come, and each was a reload: the command has outlived it by 5 s, and
+	// it was no hangup, which reaches the command's children too.
+	Reloaded bool
 	// Broadcast says that the watchdog has got a SIGTERM. That was sent to all processes, as
 	// systemd does by default, so the command has got it, too.
 	Broadcast bool

@@ -14,7 +14,8 @@
 // A server that cannot renew a lock interrupts the request 5 s before the lock can pass on, because tusd
 // then saves what it has buffered. An outage of 2.5 s interrupts nothing. If a save can take longer than
 // 5 s, pass client.WithTTL with three times that, and keep tusd's AcquireLockTimeout above the TTL.
-// Wrap tusd's handler in [Resumable], or clients give such an upload up.
+// Wrap tusd's handler in [Resumable], or clients give such an upload up. A request that does not get its lock
+// within AcquireLockTimeout is answered with 503, too.
 //
 // For a DELETE, tusd's S3 store removes whichever object the URL names. So the locker answers "not found" for an
 // ID of that store that could name the record of s3arbiter, under any ObjectPrefix. With the key locks/tusd, those

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// defaultTTL is below tusd's AcquireLockTimeout of 20 s. So a request outwaits a dead server.
+	// defaultTTL is below tusd's AcquireLockTimeout of 20 s. So a request outwaits a dead server, unless that was the leader.
 	defaultTTL = 15 * time.Second
 	// longestSave is tusd's default GracefulRequestCompletionTimeout.
 	longestSave = 10 * time.Second
@@ -26,7 +27,11 @@ const (
 	longestID = 128
 )
 
-var errNotLocked = errors.New("tusdlock: the upload is not locked")
+var (
+	errNotLocked = errors.New("tusdlock: the upload is not locked")
+	// errLockTimeout matches handler.ErrLockTimeout, but has 503 in place of 500, because a later request can succeed.
+	errLockTimeout = handler.NewError(handler.ErrLockTimeout.ErrorCode, handler.ErrLockTimeout.Message, http.StatusServiceUnavailable)
+)
 
 // Locker implements [handler.Locker]. It is safe for concurrent use.
 type Locker struct {
@@ -66,7 +71,7 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	held, err := client.Hold(patient, l.locker.locks, l.name, l.locker.opts...)
 	switch {
 	case err != nil && (ctx.Err() != nil || errors.Is(err, client.ErrLockHeld)):
-		return handler.ErrLockTimeout
+		return errLockTimeout
 	case err != nil:
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -52,6 +53,25 @@ func TestStatusOfAnInterruptedUpload(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStatusOfAWaitInVain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Minute) // tusd's goroutines outlive their requests
+		cluster := testcluster.New(t, 1)
+		server := resumableServer(cluster.Client(), t.TempDir())
+		upload := call(server, "POST", "/", nil, "Upload-Length", "10").Header().Get("Location")
+		lock, _ := locked(t, tusdlock.New(cluster.Client(), "upload/"), path.Base(upload))
+		if got := call(server, "HEAD", upload, nil).Code; got != http.StatusServiceUnavailable {
+			t.Errorf("the status is %d, want 503", got)
+		}
+		if err := lock.Unlock(); err != nil {
+			t.Error(err)
+		}
+		if got := call(server, "HEAD", upload, nil).Code; got != http.StatusOK {
+			t.Errorf("the retry gets %d", got)
+		}
+	})
 }
 
 func resumableServer(locks client.RaftLockClient, dir string) http.Handler {

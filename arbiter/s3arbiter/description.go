@@ -67,7 +67,9 @@ func (s *store) validate() error {
 		return errors.New("the client is nil")
 	case isARN && accessPoint.Region == "":
 		return fmt.Errorf("%.100q names no region: give the name of one bucket, because a Multi-Region Access Point could give a lock a holder in each region", s.bucket)
-	case !isARN && (!isPrintable(s.bucket) || strings.ContainsAny(s.bucket, `/ "'`)):
+	case strings.ContainsAny(s.bucket, `"'`):
+		return fmt.Errorf("invalid bucket %.100q: remove the quotes, which Docker's --env-file keeps", s.bucket)
+	case !isARN && (!isPrintable(s.bucket) || strings.ContainsAny(s.bucket, "/ ")):
 		return fmt.Errorf("invalid bucket %.100q: want only its name, such as uploads, without s3:// or a path", s.bucket)
 	case len(s.key) > maxKeyBytes || !isPrintable(s.key) || path.Clean("/"+s.key) != "/"+s.key || s.key != strings.TrimSpace(s.key):
 		// Some servers and proxies clean a path, and others do not.

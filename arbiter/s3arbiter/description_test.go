@@ -46,6 +46,9 @@ func TestInvalidArguments(t *testing.T) {
 	for _, bucket := range []string{"", "s3://uploads", "uploads/locks", "uploads\r", `"uploads"`, " uploads"} {
 		wantInvalid(s3arbiter.New(client, bucket, key), "invalid bucket")
 	}
+	for _, bucket := range []string{`"uploads"`, `'uploads'`, `"arn:aws:s3:us-east-1:123456789012:accesspoint/uploads"`} {
+		wantInvalid(s3arbiter.New(client, bucket, key), "remove the quotes")
+	}
 	for _, key := range []string{"", "/a", "a/", "a//b", "../a", "a/./b", ".", "a\n", "a ", "\xff", strings.Repeat("k", 257), `"a/b"`, `'a/b'`, `a/"b"`, `'a'/b`, `a-'b'-c`} {
 		wantInvalid(s3arbiter.New(client, "uploads", key), "invalid key")
 	}

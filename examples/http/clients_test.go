@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -125,3 +126,24 @@ def report():
 
 asyncio.run(main())
 report()`
+
+func TestArgumentsOfTheWrongTypeAreNamed(t *testing.T) {
+	const python, node = "from raftlock import Client; ", `import { Client } from "./raftlock.mjs"; `
+	for _, c := range []struct{ language, code, want string }{
+		{"python", python + `Client("http://127.0.0.1:1")`, "urls must be a list, such as ['http://127.0.0.1:1']"},
+		{"python", python + `Client([])`, "at least one URL"},
+		{"python", python + `Client(["http://127.0.0.1:1"]).lock("a", ttl="10s")`, "ttl must be a number of seconds"},
+		{"python", python + `Client(["http://127.0.0.1:1"]).lock("a", wait="10s")`, "wait must be a number of seconds"},
+		{"python", python + `Client(["http://127.0.0.1:1"]).lock("a", cancel=True)`, "cancel must be a threading.Event"},
+		{"node", node + `new Client("http://127.0.0.1:1")`, "TypeError: urls must be an array"},
+		{"node", node + `new Client([])`, "TypeError: urls must be an array"},
+	} {
+		interpreter := map[string][]string{"python": {"python3", "-uBc"}, "node": {"node", "--input-type=module", "-e"}}[c.language]
+		t.Run(c.language, func(t *testing.T) {
+			if _, err := exec.LookPath(interpreter[0]); err != nil {
+				t.Skip(err)
+			}
+			start(t, interpreter, c.code).await(t, c.want)
+		})
+	}
+}

@@ -106,6 +106,9 @@ export class Client {
    * @param {TLSFiles | import("node:tls").SecureContextOptions} tls the CA and your certificate
    */
   constructor(urls, tls = {}) {
+    if (!Array.isArray(urls) || urls.length === 0) {
+      throw new TypeError('urls must be an array with at least one URL, such as ["http://127.0.0.1:7301"]');
+    }
     this.#members = urls.map((url) => new Member(url.replace(/\/$/, ""), tls));
   }
 

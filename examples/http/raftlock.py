@@ -241,7 +241,11 @@ class Client:
     def __init__(
         self, urls: Sequence[str], tls: TLSFiles | ssl.SSLContext | None = None
     ) -> None:
+        if isinstance(urls, str):
+            raise TypeError(f"urls must be a list, such as {urls.split(',')}")
         self._members = [_Member(url, tls) for url in urls]
+        if not self._members:
+            raise ValueError("urls must have at least one URL")
         self._member = 0
 
     def lock(
@@ -263,6 +267,11 @@ class Client:
         None has no limit, and outlasts any outage. If cancel is set, the wait raises
         Cancelled. shared takes a read lock. permits takes that many of limit permits.
         """
+        for option, seconds in (("ttl", ttl), ("wait", wait)):
+            if seconds is not None and not hasattr(seconds, "__float__"):
+                raise TypeError(f"{option} must be a number of seconds: {seconds!r}")
+        if cancel is not None and not hasattr(cancel, "is_set"):
+            raise TypeError(f"cancel must be a threading.Event: {cancel!r}")
         if wait is not None and not wait >= 0:
             raise ValueError("wait must be at least 0, or None for no limit")
         ask = {

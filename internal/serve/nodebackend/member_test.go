@@ -77,7 +77,7 @@ func TestWithdrawalsAreBounded(t *testing.T) {
 		bound := m.cfg.Limits.Withdrawals()
 		for i := range bound + 7 {
 			key := withdrawal.Key{Lock: "a", Client: "me", Request: fmt.Sprint(i)}
-			call := withdrawal.Call{Key: key}
+			call := withdrawal.Call{Key: key, Context: t.Context()}
 			m.withdrawals.Start(&call)
 			call.Outcome = withdrawal.Cancelled
 			m.withdrawals.Finish(&call)

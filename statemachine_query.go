@@ -238,7 +238,7 @@ func (t waiterTree) firstViews(lock string, limit int, shown func(client string)
 		vs = append(vs, fsm.Waiter{
 			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
 			Version: w.version, Joined: w.joined, Timeout: w.timeout,
-			Priority: w.priority, Position: position, Share: w.options.requestedShare(),
+			Priority: w.priority, Position: position, Share: w.options.requestedShare(), Standby: fsm.ExpectsStandbys(w.options.pairs()),
 			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
 		})
 		return len(vs) < limit

@@ -64,6 +64,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 			Position:   w.GetPosition(),
 			Weight:     max(w.GetWeight(), 1),
 			Limit:      max(w.GetLimit(), 1),
+			NoStandby:  w.GetNoStandby(),
 		})
 	}
 	for _, h := range l.GetHolders() {
@@ -163,6 +164,7 @@ func conditionsOf(c *pb.Conditions) *Conditions {
 	return &Conditions{
 		TwoClusters: c.GetTwoClusters(), PendingChange: c.GetPendingChange(), ArbiterFailure: c.GetArbiterFailure(),
 		MandateLeft: c.GetMandateLeft().AsDuration(), Paired: c.GetPaired(),
+		Transition: c.GetTransition(), PlannedChange: c.GetPlannedChange(), TakeoverIn: c.GetTakeoverIn().AsDuration(),
 	}
 }
 

@@ -126,6 +126,10 @@ type WaiterInfo struct {
 	// Weight and Limit are the values that were passed to Acquire. Both are 1 for an exclusive
 	// lock.
 	Weight, Limit int32
+
+	// NoStandby marks a caller that waits behind a leader, a job or a group, and is none of their
+	// standbys.
+	NoStandby bool
 }
 
 // LockFilter selects the locks that match all of its non-zero fields. The zero filter selects all

@@ -70,6 +70,16 @@ type Conditions struct {
 
 	// Paired reports that the cluster has two voters, and the arbiter lets either go on alone.
 	Paired bool
+
+	// Transition is "joining" or "leaving" while the instance does so as planned, as in a rollout.
+	Transition string
+
+	// PlannedChange is set by the leader while its change of the voters is planned, and has taken
+	// less than 30 s. It names the instance concerned.
+	PlannedChange string
+
+	// TakeoverIn is how long the instance still waits before it takes the cluster over, or 0.
+	TakeoverIn time.Duration
 }
 
 // RaftStatus is one member's raft state. It can differ between members because of replication lag.

@@ -141,9 +141,11 @@ type History struct {
 	Notes []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
 	// The grants behind which waiters have given up in the last minute: the 100 that have
 	// blocked them for the longest time. They are as the member that answers has seen them.
-	Blockages     []*Blockage `protobuf:"bytes,7,rep,name=blockages,proto3" json:"blockages,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Blockages []*Blockage `protobuf:"bytes,7,rep,name=blockages,proto3" json:"blockages,omitempty"`
+	// The time of the latest expiry that `events` had no room for. Unset if there is none in the last hour.
+	ExpiriesDroppedUntil *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=expiries_dropped_until,json=expiriesDroppedUntil,proto3" json:"expiries_dropped_until,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *History) Reset() {
@@ -225,6 +227,13 @@ func (x *History) GetBlockages() []*Blockage {
 	return nil
 }
 
+func (x *History) GetExpiriesDroppedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.ExpiriesDroppedUntil
+	}
+	return nil
+}
+
 // Blockage is a series of waits that have ended in vain behind one grant, with gaps of at
 // most a minute. Standbys do not count.
 type Blockage struct {
@@ -235,7 +244,9 @@ type Blockage struct {
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
 	// How many waits have timed out or were cancelled.
-	GaveUp        int64 `protobuf:"varint,5,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
+	GaveUp int64 `protobuf:"varint,5,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
+	// The last few clients that have given up, the latest first.
+	Callers       []string `protobuf:"bytes,6,rep,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -305,6 +316,13 @@ func (x *Blockage) GetGaveUp() int64 {
 	return 0
 }
 
+func (x *Blockage) GetCallers() []string {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
 // Contention summarizes the completed waits for one lock, excluding standbys.
 type Contention struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -320,7 +338,9 @@ type Contention struct {
 	LongestHold   *durationpb.Duration `protobuf:"bytes,7,opt,name=longest_hold,json=longestHold,proto3" json:"longest_hold,omitempty"`
 	LongestHolder string               `protobuf:"bytes,8,opt,name=longest_holder,json=longestHolder,proto3" json:"longest_holder,omitempty"`
 	// The total wait in each of 60 minutes. The last is the minute of `until`.
-	WaitSeconds   []float32 `protobuf:"fixed32,9,rep,packed,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
+	WaitSeconds []float32 `protobuf:"fixed32,9,rep,packed,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
+	// Only between members: the row is about this minute alone, counted from 1970.
+	Minute        int64 `protobuf:"varint,10,opt,name=minute,proto3" json:"minute,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -418,6 +438,13 @@ func (x *Contention) GetWaitSeconds() []float32 {
 	return nil
 }
 
+func (x *Contention) GetMinute() int64 {
+	if x != nil {
+		return x.Minute
+	}
+	return 0
+}
+
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Event_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=raftlock.Event_Kind" json:"kind,omitempty"`
@@ -427,8 +454,10 @@ type Event struct {
 	Holder string `protobuf:"bytes,4,opt,name=holder,proto3" json:"holder,omitempty"`
 	Token  int64  `protobuf:"varint,5,opt,name=token,proto3" json:"token,omitempty"`
 	// A human-readable explanation.
-	Reason        string    `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	Deadlock      *Deadlock `protobuf:"bytes,7,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	Reason   string    `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	Deadlock *Deadlock `protobuf:"bytes,7,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	// How many earlier expiries of the same process were dropped, and are only counted here.
+	Dropped       int64 `protobuf:"varint,8,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -510,6 +539,13 @@ func (x *Event) GetDeadlock() *Deadlock {
 		return x.Deadlock
 	}
 	return nil
+}
+
+func (x *Event) GetDropped() int64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
 }
 
 // Deadlock is a set of holders that wait for each other.
@@ -910,7 +946,7 @@ var File_pb_diagnostics_proto protoreflect.FileDescriptor
 const file_pb_diagnostics_proto_rawDesc = "" +
 	"\n" +
 	"\x14pb/diagnostics.proto\x12\braftlock\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x13\n" +
-	"\x11GetHistoryRequest\"\xc4\x02\n" +
+	"\x11GetHistoryRequest\"\x96\x03\n" +
 	"\aHistory\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x122\n" +
@@ -918,13 +954,15 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x06events\x18\x04 \x03(\v2\x0f.raftlock.EventR\x06events\x120\n" +
 	"\tdeadlocks\x18\x05 \x03(\v2\x12.raftlock.DeadlockR\tdeadlocks\x12\x14\n" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x120\n" +
-	"\tblockages\x18\a \x03(\v2\x12.raftlock.BlockageR\tblockages\"\xb6\x01\n" +
+	"\tblockages\x18\a \x03(\v2\x12.raftlock.BlockageR\tblockages\x12P\n" +
+	"\x16expiries_dropped_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x14expiriesDroppedUntil\"\xd0\x01\n" +
 	"\bBlockage\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x17\n" +
-	"\agave_up\x18\x05 \x01(\x03R\x06gaveUp\"\xf6\x02\n" +
+	"\agave_up\x18\x05 \x01(\x03R\x06gaveUp\x12\x18\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\"\x8e\x03\n" +
 	"\n" +
 	"Contention\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +
@@ -936,7 +974,9 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\flongest_wait\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vlongestWait\x12<\n" +
 	"\flongest_hold\x18\a \x01(\v2\x19.google.protobuf.DurationR\vlongestHold\x12%\n" +
 	"\x0elongest_holder\x18\b \x01(\tR\rlongestHolder\x12!\n" +
-	"\fwait_seconds\x18\t \x03(\x02R\vwaitSeconds\"\x89\x03\n" +
+	"\fwait_seconds\x18\t \x03(\x02R\vwaitSeconds\x12\x16\n" +
+	"\x06minute\x18\n" +
+	" \x01(\x03R\x06minute\"\xa3\x03\n" +
 	"\x05Event\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.raftlock.Event.KindR\x04kind\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
@@ -944,7 +984,8 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x06holder\x18\x04 \x01(\tR\x06holder\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\x03R\x05token\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12.\n" +
-	"\bdeadlock\x18\a \x01(\v2\x12.raftlock.DeadlockR\bdeadlock\"\x96\x01\n" +
+	"\bdeadlock\x18\a \x01(\v2\x12.raftlock.DeadlockR\bdeadlock\x12\x18\n" +
+	"\adropped\x18\b \x01(\x03R\adropped\"\x96\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -1026,29 +1067,30 @@ var file_pb_diagnostics_proto_depIdxs = []int32{
 	5,  // 3: raftlock.History.events:type_name -> raftlock.Event
 	6,  // 4: raftlock.History.deadlocks:type_name -> raftlock.Deadlock
 	3,  // 5: raftlock.History.blockages:type_name -> raftlock.Blockage
-	12, // 6: raftlock.Blockage.since:type_name -> google.protobuf.Timestamp
-	12, // 7: raftlock.Blockage.until:type_name -> google.protobuf.Timestamp
-	13, // 8: raftlock.Contention.total_wait:type_name -> google.protobuf.Duration
-	13, // 9: raftlock.Contention.longest_wait:type_name -> google.protobuf.Duration
-	13, // 10: raftlock.Contention.longest_hold:type_name -> google.protobuf.Duration
-	0,  // 11: raftlock.Event.kind:type_name -> raftlock.Event.Kind
-	12, // 12: raftlock.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 13: raftlock.Event.deadlock:type_name -> raftlock.Deadlock
-	11, // 14: raftlock.Deadlock.links:type_name -> raftlock.Deadlock.Link
-	9,  // 15: raftlock.ReportRequest.waits:type_name -> raftlock.NestedWait
-	10, // 16: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
-	13, // 17: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
-	13, // 18: raftlock.Loss.paused:type_name -> google.protobuf.Duration
-	13, // 19: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
-	1,  // 20: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
-	7,  // 21: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
-	2,  // 22: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
-	8,  // 23: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
-	22, // [22:24] is the sub-list for method output_type
-	20, // [20:22] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	12, // 6: raftlock.History.expiries_dropped_until:type_name -> google.protobuf.Timestamp
+	12, // 7: raftlock.Blockage.since:type_name -> google.protobuf.Timestamp
+	12, // 8: raftlock.Blockage.until:type_name -> google.protobuf.Timestamp
+	13, // 9: raftlock.Contention.total_wait:type_name -> google.protobuf.Duration
+	13, // 10: raftlock.Contention.longest_wait:type_name -> google.protobuf.Duration
+	13, // 11: raftlock.Contention.longest_hold:type_name -> google.protobuf.Duration
+	0,  // 12: raftlock.Event.kind:type_name -> raftlock.Event.Kind
+	12, // 13: raftlock.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 14: raftlock.Event.deadlock:type_name -> raftlock.Deadlock
+	11, // 15: raftlock.Deadlock.links:type_name -> raftlock.Deadlock.Link
+	9,  // 16: raftlock.ReportRequest.waits:type_name -> raftlock.NestedWait
+	10, // 17: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
+	13, // 18: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
+	13, // 19: raftlock.Loss.paused:type_name -> google.protobuf.Duration
+	13, // 20: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
+	1,  // 21: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
+	7,  // 22: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
+	2,  // 23: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
+	8,  // 24: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
+	23, // [23:25] is the sub-list for method output_type
+	21, // [21:23] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pb_diagnostics_proto_init() }

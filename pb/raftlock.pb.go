@@ -1808,7 +1808,13 @@ type Conditions struct {
 	// How long it may still lead without its arbiter. Zero without a mandate.
 	MandateLeft *durationpb.Duration `protobuf:"bytes,4,opt,name=mandate_left,json=mandateLeft,proto3" json:"mandate_left,omitempty"`
 	// Whether the cluster has two voters, and the arbiter lets either go on alone.
-	Paired        bool `protobuf:"varint,5,opt,name=paired,proto3" json:"paired,omitempty"`
+	Paired bool `protobuf:"varint,5,opt,name=paired,proto3" json:"paired,omitempty"`
+	// "joining" or "leaving" while the instance does so as planned.
+	Transition string `protobuf:"bytes,6,opt,name=transition,proto3" json:"transition,omitempty"`
+	// Set by the leader while its change of the voters is planned and recent. It names the instance concerned.
+	PlannedChange string `protobuf:"bytes,7,opt,name=planned_change,json=plannedChange,proto3" json:"planned_change,omitempty"`
+	// How long the instance still waits before it takes the cluster over. Zero if it does not count down.
+	TakeoverIn    *durationpb.Duration `protobuf:"bytes,8,opt,name=takeover_in,json=takeoverIn,proto3" json:"takeover_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1876,6 +1882,27 @@ func (x *Conditions) GetPaired() bool {
 		return x.Paired
 	}
 	return false
+}
+
+func (x *Conditions) GetTransition() string {
+	if x != nil {
+		return x.Transition
+	}
+	return ""
+}
+
+func (x *Conditions) GetPlannedChange() string {
+	if x != nil {
+		return x.PlannedChange
+	}
+	return ""
+}
+
+func (x *Conditions) GetTakeoverIn() *durationpb.Duration {
+	if x != nil {
+		return x.TakeoverIn
+	}
+	return nil
 }
 
 // HealthRequest asks a member whether it can serve.
@@ -2555,7 +2582,9 @@ type WaiterInfo struct {
 	// The number of permits that it requests; 0 means 1.
 	Weight int32 `protobuf:"varint,100,opt,name=weight,proto3" json:"weight,omitempty"`
 	// The maximum total weight of all holders that it accepts; 0 means 1.
-	Limit         int32 `protobuf:"varint,101,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,101,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Set for a caller that waits behind a leader, a job or a group, and is none of their standbys.
+	NoStandby     bool `protobuf:"varint,102,opt,name=no_standby,json=noStandby,proto3" json:"no_standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2637,6 +2666,13 @@ func (x *WaiterInfo) GetLimit() int32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *WaiterInfo) GetNoStandby() bool {
+	if x != nil {
+		return x.NoStandby
+	}
+	return false
 }
 
 // BackoffAdvice recommends the delays between retries.
@@ -3314,14 +3350,20 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\x124\n" +
 	"\n" +
 	"conditions\x18d \x01(\v2\x14.raftlock.ConditionsR\n" +
-	"conditions\"\xd5\x01\n" +
+	"conditions\"\xd8\x02\n" +
 	"\n" +
 	"Conditions\x12!\n" +
 	"\ftwo_clusters\x18\x01 \x01(\tR\vtwoClusters\x12%\n" +
 	"\x0epending_change\x18\x02 \x01(\tR\rpendingChange\x12'\n" +
 	"\x0farbiter_failure\x18\x03 \x01(\tR\x0earbiterFailure\x12<\n" +
 	"\fmandate_left\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmandateLeft\x12\x16\n" +
-	"\x06paired\x18\x05 \x01(\bR\x06paired\"2\n" +
+	"\x06paired\x18\x05 \x01(\bR\x06paired\x12\x1e\n" +
+	"\n" +
+	"transition\x18\x06 \x01(\tR\n" +
+	"transition\x12%\n" +
+	"\x0eplanned_change\x18\a \x01(\tR\rplannedChange\x12:\n" +
+	"\vtakeover_in\x18\b \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"takeoverIn\"2\n" +
 	"\rHealthRequest\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\"\xa1\x01\n" +
 	"\x0eHealthResponse\x12<\n" +
@@ -3390,7 +3432,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x05limit\x18\a \x01(\x05R\x05limit\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x87\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
 	"\n" +
 	"WaiterInfo\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12;\n" +
@@ -3401,7 +3443,9 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\bpriority\x18\x04 \x01(\x05R\bpriority\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\x05R\bposition\x12\x16\n" +
 	"\x06weight\x18d \x01(\x05R\x06weight\x12\x14\n" +
-	"\x05limit\x18e \x01(\x05R\x05limit\"\xd4\x01\n" +
+	"\x05limit\x18e \x01(\x05R\x05limit\x12\x1d\n" +
+	"\n" +
+	"no_standby\x18f \x01(\bR\tnoStandby\"\xd4\x01\n" +
 	"\rBackoffAdvice\x12B\n" +
 	"\x0finitial_backoff\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x0einitialBackoff\x12:\n" +
 	"\vmax_backoff\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
@@ -3596,65 +3640,66 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	44, // 30: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
 	22, // 31: raftlock.MemberStatus.conditions:type_name -> raftlock.Conditions
 	44, // 32: raftlock.Conditions.mandate_left:type_name -> google.protobuf.Duration
-	1,  // 33: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	36, // 34: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	45, // 35: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	45, // 36: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	39, // 37: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	45, // 38: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	45, // 39: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	40, // 40: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	44, // 41: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	45, // 42: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	45, // 43: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	31, // 44: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	41, // 45: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	45, // 46: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	44, // 47: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	30, // 48: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
-	45, // 49: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 50: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
-	42, // 51: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
-	45, // 52: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	45, // 53: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	44, // 54: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	44, // 55: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	43, // 56: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	45, // 57: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	44, // 58: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 59: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	44, // 60: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	45, // 61: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	22, // 62: raftlock.HealthStatus.conditions:type_name -> raftlock.Conditions
-	44, // 63: raftlock.HealthStatus.pause_left:type_name -> google.protobuf.Duration
-	34, // 64: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 65: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 66: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 67: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 68: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 69: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 70: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 71: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 72: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 73: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	23, // 74: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	25, // 75: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 76: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 77: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 78: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 79: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 80: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 81: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 82: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 83: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 84: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	24, // 85: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	26, // 86: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	76, // [76:87] is the sub-list for method output_type
-	65, // [65:76] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	44, // 33: raftlock.Conditions.takeover_in:type_name -> google.protobuf.Duration
+	1,  // 34: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	36, // 35: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	45, // 36: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	45, // 37: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	39, // 38: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	45, // 39: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	45, // 40: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	40, // 41: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	44, // 42: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	45, // 43: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	45, // 44: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	31, // 45: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	41, // 46: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	45, // 47: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	44, // 48: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	30, // 49: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	45, // 50: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	44, // 51: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	42, // 52: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	45, // 53: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	45, // 54: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	44, // 55: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	44, // 56: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	43, // 57: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	45, // 58: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	44, // 59: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 60: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	44, // 61: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	45, // 62: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	22, // 63: raftlock.HealthStatus.conditions:type_name -> raftlock.Conditions
+	44, // 64: raftlock.HealthStatus.pause_left:type_name -> google.protobuf.Duration
+	34, // 65: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 66: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 67: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 68: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 69: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 70: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 71: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 72: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 73: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 74: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	23, // 75: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	25, // 76: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 77: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 78: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 79: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 80: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 81: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 82: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 83: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 84: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 85: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	24, // 86: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	26, // 87: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	77, // [77:88] is the sub-list for method output_type
+	66, // [66:77] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }

@@ -42,6 +42,7 @@ type clusterView struct {
 	Voters           int            `json:"voters"` // a member that does not answer counts as one
 	FailureTolerance int            `json:"failure_tolerance"`
 	Problems         []string       `json:"problems,omitempty"`
+	Planned          bool           `json:"planned,omitempty"` // all problems belong to a planned change
 	Instances        []instanceView `json:"instances,omitempty"`
 
 	arbiterFails bool
@@ -127,6 +128,7 @@ func viewOf(judged *verdict.Verdict) clusterView {
 		v.Problems = append(v.Problems, p.Text)
 	}
 	v.arbiterFails = judged.ArbiterFails
+	v.Planned = len(v.Problems) > 0 && judged.Unknown == "" && !slices.ContainsFunc(judged.Problems, func(p verdict.Problem) bool { return !p.Planned })
 	if judged.Unknown != "" {
 		v.Problems = append(v.Problems, judged.Unknown)
 	}
@@ -142,11 +144,16 @@ func (v *clusterView) print(out io.Writer) error {
 		state := strings.Join(append([]string{cmp.Or(i.Problem, "serving")}, i.Warnings...), "; ")
 		rows = append(rows, []string{i.Name, view.OrDash(i.Role), view.OrDash(i.Version), autopilot.Reword(state)})
 	}
-	lines := []string{""}
+	lines, label := []string{""}, "PROBLEM: "
+	if v.Planned {
+		label = "PLANNED CHANGE: "
+	}
 	for _, problem := range v.Problems {
-		lines = append(lines, "PROBLEM: "+view.Harmless(autopilot.Reword(problem)))
+		lines = append(lines, label+view.Harmless(autopilot.Reword(problem)))
 	}
 	switch {
+	case v.Planned:
+		lines = append(lines, "No action is needed, but stop no voter until this change is complete.")
 	case v.Leader == "" && v.arbiterFails:
 		lines = append(lines, "", arbiterAdvice)
 	case v.Leader == "" && v.Voters > 0:

@@ -140,7 +140,11 @@ func printView(out io.Writer, v overview.View) error {
 const findingIndent = "  "
 
 func findingLines(f overview.Finding) []string {
-	lines := append([]string{"! " + autopilot.Reword(f.Text)}, f.Advice...)
+	mark := "! "
+	if f.Level == overview.Info {
+		mark = "i "
+	}
+	lines := append([]string{mark + autopilot.Reword(f.Text)}, f.Advice...)
 	if f.Command != "" {
 		lines = append(lines, "To free the lock at once: "+f.Command, f.Risk)
 	}
@@ -195,9 +199,12 @@ func memberRows(members []overview.Member) [][]string {
 		if m.Disk > 0 {
 			disk = time.Duration(m.Disk * float64(time.Second)).Round(100 * time.Microsecond).String()
 		}
-		if !m.Answers {
+		switch {
+		case m.Transition != "":
+			state = m.Transition
+		case !m.Answers:
 			state = "no answer"
-		} else if m.Problem != "" {
+		case m.Problem != "":
 			state = "not serving"
 		}
 		rows = append(rows, []string{printable(m.Name), view.OrDash(printable(m.Role)), lag, disk, state})

@@ -11,6 +11,8 @@ const (
 	Change       = "a change of the voters is waiting: "
 	LastChange   = "the last change was to "
 	ArbiterFails = "cannot use the arbiter: "
+	Takeover     = "recovered: "
+	LongTTLs     = "long TTLs: "
 	// FewVoters is from each voter, unless a third voter or an arbiter covers a failure.
 	FewVoters = "with fewer than three voters"
 )
@@ -21,8 +23,14 @@ const (
 	NoReport    = "has not reported: it may run without Join"
 )
 
-// MayStillLead stands between the error of an ArbiterFails warning and the rest of the mandate.
-const MayStillLead = "; this member can lead for another "
+// The values of client.Conditions.Transition.
+const (
+	Joining = "joining"
+	Leaving = "leaving"
+)
+
+// PlannedFor is how long a planned change may take before it is worth a warning.
+const PlannedFor = 30 * time.Second
 
 // Mandate is the part of a health message that tells of the mandate, or "" without one.
 func Mandate(left time.Duration) string {

@@ -20,9 +20,14 @@ import (
 // takeoverNoted is how long the status tells of a takeover that may have lost something.
 const takeoverNoted = time.Hour
 
+// unusable is the error of a visit. Its value is the cause.
+type unusable string
+
+func (u unusable) Error() string { return statustext.ArbiterFails + string(u) }
+
 func (a *Keeper) noteOutcome(begun time.Time, err error) {
 	if err != nil {
-		err = errors.New(statustext.ArbiterFails + input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
+		err = unusable(input.Printable(strings.Join(strings.Fields(err.Error()), " "), 1000)) // a driver's may have several lines
 	}
 	a.host.Update(func(k *Self) {
 		if k.failure == nil {
@@ -38,6 +43,21 @@ func (a *Keeper) arbiterFailure(k *Self) error {
 		return nil
 	}
 	return k.failure
+}
+
+// FailureCause is why the instance cannot use its arbiter, or "".
+func (a *Keeper) FailureCause(k *Self) string {
+	cause, _ := errors.AsType[unusable](a.arbiterFailure(k))
+	return string(cause)
+}
+
+// TakeoverIn is the rest of the instance's countdown to a takeover, or 0.
+func (a *Keeper) TakeoverIn(k *Self) time.Duration {
+	countdown, ok := errors.AsType[*mandate.Countdown](k.obstacle)
+	if !ok || countdown.Left == 0 || a.hasLeader(k) || k.failure != nil || !a.AwaitsTakeover() {
+		return 0
+	}
+	return max(countdown.Left-time.Since(k.countedDownAt), time.Second)
 }
 
 // noteObstacle keeps what a takeover waits for.
@@ -69,7 +89,7 @@ func (a *Keeper) noteLongLeases(r *mandate.Record, s *mandate.LeaderState) {
 // longLeaseNotes are the leader's warnings about long TTLs.
 func (s *State) longLeaseNotes() (notes []string) {
 	if s.overflow > 0 {
-		notes = append(notes, fmt.Sprintf("more than %d locks have a long TTL, so a takeover would pause all locks for %v", fsm.MaxNamedLeases, s.overflow.Round(time.Second)))
+		notes = append(notes, fmt.Sprintf(statustext.LongTTLs+"more than %d locks have a long TTL, so a takeover would pause all locks for %v", fsm.MaxNamedLeases, s.overflow.Round(time.Second)))
 	}
 	var waiting []string
 	for _, lock := range slices.Sorted(maps.Keys(s.reserved)) {
@@ -146,7 +166,7 @@ func (a *Keeper) Note(k *Self) string {
 	case err == nil:
 		return ""
 	case k.Seat != nil && a.hasLeader(k):
-		return fmt.Sprintf("%v%s%v", err, statustext.MayStillLead, a.MandateLeft(k).Round(time.Second))
+		return fmt.Sprintf("%v; this member can lead for another %v", err, a.MandateLeft(k).Round(time.Second))
 	}
 	return err.Error()
 }
@@ -170,9 +190,18 @@ func (a *Keeper) Notes(k *Self) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%d records of finished work do not fit into the arbiter's record", v.LeftOut))
 	}
 	if t := v.Began; t.Lost() != "" && time.Since(t.At) < takeoverNoted {
-		notes = append(notes, fmt.Sprintf("%s took over at %s (%s), and may have lost %s", input.Printable(t.Instance, 100), t.At.Format(time.RFC3339), t.Reason, t.Lost()))
+		notes = append(notes, fmt.Sprintf(statustext.Takeover+"%s took over at %s because %s (%s), and may have lost %s",
+			input.Printable(t.Instance, 100), t.At.Format(time.RFC3339), TakeoverCause(t.Reason), t.Reason, t.Lost()))
 	}
 	return append(notes, k.longLeaseNotes()...)
+}
+
+// TakeoverCause explains the reason of a takeover.
+func TakeoverCause(reason mandate.TakeoverReason) string {
+	return map[mandate.TakeoverReason]string{
+		mandate.WasClosed: "all voters had shut down", mandate.LastOfTwo: "the other of two voters had failed",
+		mandate.Abandoned: "the quorum was lost", mandate.Manual: "an operator has recovered it",
+	}[reason]
 }
 
 // Metrics is nil without an arbiter.

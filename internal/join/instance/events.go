@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/join/arbitration"
 	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
@@ -33,10 +34,7 @@ func (in *Instance) publishEvents(k *knowledge) {
 }
 
 func describeTakeover(t mandate.Takeover) string {
-	why := map[mandate.TakeoverReason]string{
-		mandate.WasClosed: "all voters had shut down", mandate.LastOfTwo: "the other of two voters had failed",
-		mandate.Abandoned: "the quorum was lost", mandate.Manual: "an operator has recovered it",
-	}[t.Reason]
+	why := arbitration.TakeoverCause(t.Reason)
 	text := fmt.Sprintf("%s took the cluster over (%s), because %s", input.Printable(t.Instance, 100), input.Printable(string(t.Reason), 20), why)
 	if t.Lost() != "" {
 		text += "; it may have lost " + t.Lost()

@@ -49,6 +49,7 @@ func (in *Instance) hurryPolls() {
 // takeView stores a leader's view. The next one may take the pause, and one interval for its way. in.mu is held.
 func (in *Instance) takeView(v *protocol.View) {
 	k := &in.mu.knowledge
+	k.transitions = k.transitions.after(&k.view, v, time.Now())
 	k.view, k.viewAt, k.Roster = *v, time.Now(), v.Index
 	k.viewDue = k.viewAt.Add(in.reportPause(k) + in.stretch(in.interval))
 }

@@ -86,4 +86,10 @@ type Waiter struct {
 	Share           command.Share
 	Enqueued        bool
 	Detached        bool
+	Standby         bool // see ExpectsStandbys
+}
+
+// ExpectsStandbys reports whether a call with this metadata is that of a leader, a job or a group. Those are meant to wait.
+func ExpectsStandbys(m command.Metadata) bool {
+	return slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == input.LeadKey || p.Key == input.GroupKey })
 }

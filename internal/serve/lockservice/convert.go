@@ -126,7 +126,7 @@ func (s *Service) lockInfo(l *client.LockInfo) *pb.LockInfo {
 		timeout, _ := s.ends(w.TimeoutAt)
 		info.WaitersInfo = append(info.WaitersInfo, &pb.WaiterInfo{
 			ClientId: w.ClientID, EnqueuedAt: wallTime(w.EnqueuedAt), TimeoutAt: timeout,
-			Priority: w.Priority, Position: w.Position, Weight: w.Weight, Limit: w.Limit,
+			Priority: w.Priority, Position: w.Position, Weight: w.Weight, Limit: w.Limit, NoStandby: w.NoStandby,
 		})
 	}
 	for _, h := range l.Holders {
@@ -164,6 +164,7 @@ func conditions(c *client.Conditions) *pb.Conditions {
 	return &pb.Conditions{
 		TwoClusters: c.TwoClusters, PendingChange: c.PendingChange, ArbiterFailure: c.ArbiterFailure,
 		MandateLeft: durationpb.New(c.MandateLeft), Paired: c.Paired,
+		Transition: c.Transition, PlannedChange: c.PlannedChange, TakeoverIn: durationpb.New(c.TakeoverIn),
 	}
 }
 

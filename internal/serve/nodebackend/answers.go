@@ -140,6 +140,7 @@ func infoOf(l *fsm.Listed, rep *replica.Reply) *client.LockInfo {
 			Position:   w.Position,
 			Weight:     max(w.Share.Weight, 1),
 			Limit:      max(w.Share.Limit, 1),
+			NoStandby:  !w.Standby && fsm.ExpectsStandbys(l.Metadata),
 		})
 	}
 	for i := range l.Grants {

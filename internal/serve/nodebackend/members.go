@@ -49,6 +49,9 @@ type conditions struct {
 	ArbiterFailure string        `json:"arbiter_failure,omitempty"`
 	MandateLeft    time.Duration `json:"mandate_left_ns,omitempty"`
 	Paired         bool          `json:"paired,omitempty"`
+	Transition     string        `json:"transition,omitempty"`
+	PlannedChange  string        `json:"planned_change,omitempty"`
+	TakeoverIn     time.Duration `json:"takeover_in_ns,omitempty"`
 }
 
 // survey is one round of reports.

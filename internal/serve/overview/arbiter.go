@@ -1,12 +1,12 @@
 package overview
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
@@ -33,9 +33,7 @@ func outageOf(v *verdict.Verdict) *arbiterOutage {
 		if c.ArbiterFailure != "" {
 			o.failing = append(o.failing, m.Name)
 		}
-		if o.cause == "" {
-			o.cause, _, _ = strings.Cut(strings.TrimPrefix(c.ArbiterFailure, statustext.ArbiterFails), statustext.MayStillLead)
-		}
+		o.cause = cmp.Or(o.cause, c.ArbiterFailure)
 		if !verdict.Votes(m) {
 			continue
 		}
@@ -50,10 +48,14 @@ func outageOf(v *verdict.Verdict) *arbiterOutage {
 	return o
 }
 
-// tells reports whether a text is about the outage. o may be nil.
-func (o *arbiterOutage) tells(texts ...string) bool {
-	about := strings.TrimSuffix(statustext.ArbiterFails, ": ")
-	return o != nil && slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, about) })
+// strikes reports whether a member cannot use the arbiter. o may be nil.
+func (o *arbiterOutage) strikes(member string) bool {
+	return o != nil && slices.Contains(o.failing, member)
+}
+
+// explains reports whether a problem follows from the outage. o may be nil.
+func (o *arbiterOutage) explains(p verdict.Problem) bool {
+	return o.strikes(p.Member) && (p.Kind == verdict.ArbiterFailure || p.Kind == verdict.CannotServe || p.Kind == verdict.NoLeader)
 }
 
 // isTotal reports whether no voter can use the arbiter, or may still do so unseen. o may be nil.
@@ -73,15 +75,4 @@ func (o *arbiterOutage) finding(level Level) Finding {
 	f.Level, f.Text = level, strings.TrimSuffix(f.Text, ".")+". "+outlook
 	f.Advice = []string{"Check the database or other store that keeps the arbiter's record. A restart of instances helps only if their settings are wrong."}
 	return f
-}
-
-// withoutCause returns notes that do not repeat the arbiter's error.
-func withoutCause(notes []string) (short []string) {
-	for _, note := range notes {
-		if before, _, found := strings.Cut(note, statustext.ArbiterFails); found {
-			note = before + "the arbiter is unavailable."
-		}
-		short = append(short, note)
-	}
-	return short
 }

@@ -15,6 +15,7 @@ type Level string
 // The levels. Down means that the member that was asked cannot serve locks, or that there are two clusters.
 const (
 	OK      Level = "ok"
+	Info    Level = "info" // of a finding that needs no action; it is never the state
 	Warning Level = "warning"
 	Down    Level = "down"
 )
@@ -33,11 +34,8 @@ type Finding struct {
 	Risk    string `json:"risk,omitempty"`
 }
 
-const (
-	farBehind = 1000 // log entries
-	// maxNamed is how many locks get a finding, and how many jobs. That keeps the others in sight.
-	maxNamed = 3
-)
+// maxNamed is how many locks get a finding, and how many jobs. That keeps the others in sight.
+const maxNamed = 3
 
 // judge makes a view, and says what is wrong in it.
 func judge(c Cluster, t Table, h History) View {
@@ -55,18 +53,23 @@ func judge(c Cluster, t Table, h History) View {
 		if c.RateLimited() {
 			level = Warning
 		}
-		v.add(Finding{Level: level, Text: "The status cannot be read: " + c.StatusError})
+		v.add(Finding{Level: level, Text: "The status cannot be read: " + c.StatusError}.advise("If that lasts, ask another instance."))
 		v.Summary = "The state of the cluster is unknown"
 		return v
 	}
 	outage := outageOf(&c.verdict)
 	v.judgeMembers(outage)
 	v.judgeLocks(outage)
+	slices.SortStableFunc(v.Findings, func(a, b Finding) int { return compareBools(a.Level == Info, b.Level == Info) })
 	switch {
 	case c.verdict.TwoClusters:
 		v.Summary = "Two clusters may grant the same locks"
 	case outage.isTotal() && outage.mandateLeft == 0:
 		v.State, v.Summary = Down, "Locks do not work anywhere: no voter can use the arbiter"
+	case v.isDownEverywhere() && c.takeoverIn > 0:
+		v.Summary = "Locks do not work anywhere: an instance takes over in " + Span(math.Ceil(c.takeoverIn.Seconds()))
+	case v.isDownEverywhere():
+		v.Summary = "Locks do not work anywhere: no instance can serve"
 	case v.State == Down:
 		v.Summary = fmt.Sprintf("Locks do not work at %s", c.Member)
 	case c.pauseLeft > 0:
@@ -75,6 +78,8 @@ func judge(c Cluster, t Table, h History) View {
 		v.Summary = "Locks work, but will stop: no voter can use the arbiter"
 	case v.State == Warning:
 		v.Summary = "Locks work, but something needs attention"
+	case c.verdict.Transition != "":
+		v.Summary = fmt.Sprintf("%s is %s the cluster", c.Member, c.verdict.Transition)
 	}
 	return v
 }
@@ -83,8 +88,19 @@ func judge(c Cluster, t Table, h History) View {
 func (v *View) tellPause() {
 	v.State, v.Summary = Down, "All locks pause for another "+Span(math.Ceil(v.pauseLeft.Seconds()))
 	if v.MembersHidden {
-		v.add(Finding{Level: Down, Text: v.Member + ": " + failure.PauseNote(v.pauseLeft)})
+		v.add(Finding{Level: Down, Text: v.Member + ": " + failure.PauseNote(v.pauseLeft)}.advise("Locks return by themselves after the pause."))
 	}
+}
+
+// isChanging reports whether reads may fail for a moment because of a planned change.
+func (v *View) isChanging() bool {
+	isAsked := func(m Member) bool { return m.Name == v.Member && m.Transition != "" }
+	return v.verdict.Transition != "" || v.verdict.HandsOver || slices.ContainsFunc(v.Members, isAsked)
+}
+
+func (f Finding) advise(advice string) Finding {
+	f.Advice = append(f.Advice, advice)
+	return f
 }
 
 func warning(format string, args ...any) Finding {
@@ -94,57 +110,27 @@ func warning(format string, args ...any) Finding {
 func (v *View) add(findings ...Finding) {
 	for _, f := range findings {
 		v.Findings = append(v.Findings, f)
-		if v.State != Down {
+		if v.State != Down && f.Level != Info {
 			v.State = f.Level
-		}
-	}
-}
-
-// judgeMembers shows the verdict. What the viewer may not see is no finding.
-func (v *View) judgeMembers(outage *arbiterOutage) {
-	outageLevel := Warning
-	for _, p := range v.verdict.Problems {
-		f := Finding{Level: Warning, Text: p.Text}
-		if p.Grave {
-			f.Level = Down
-		}
-		if p.Detail != "" {
-			f.Text += ": " + p.Detail
-		}
-		if !outage.tells(f.Text) {
-			v.add(f)
-		} else if p.Grave {
-			outageLevel = Down
-		}
-	}
-	if outage != nil {
-		v.add(outage.finding(outageLevel))
-		v.History.Notes = withoutCause(v.History.Notes)
-	}
-	for _, m := range v.Members {
-		if m.Answers && m.Problem == "" && m.Lag != nil && *m.Lag >= farBehind {
-			v.add(warning("%s is %d log entries behind the leader.", m.Name, *m.Lag))
-		}
-	}
-	for _, note := range v.verdict.Warnings {
-		if !outage.tells(note) {
-			v.add(warning("%s", note))
 		}
 	}
 }
 
 // judgeLocks says nothing about the rows of a table that is out of date.
 func (v *View) judgeLocks(outage *arbiterOutage) {
+	// Then another finding says why reads fail.
+	isExplained := outage.strikes(v.Member) && (v.State == Down || outage.mandateLeft == 0) || v.isDownEverywhere() || v.isChanging()
+	if isExplained && v.History.failure != "" {
+		v.History.Notes = []string{"The history cannot be read now."}
+	}
 	if v.LocksError != "" {
-		if v.State != Down && !outage.tells(v.LocksError) {
-			v.add(warning("The locks cannot be listed: %s", v.LocksError))
+		if v.State != Down && !isExplained {
+			v.add(warning("The locks cannot be listed: %s", v.LocksError).advise("If that lasts, ask another instance. This warning ends with the next listing."))
 		}
 		return
 	}
-	if failure := v.History.failure; failure != "" && !outage.tells(failure) {
-		f := warning("%s", failure)
-		f.Advice = []string{"Recent events are missing, and this check misses deadlocks, and stuck locks whose callers give up. If that lasts, ask another instance."}
-		v.add(f)
+	if failure := v.History.failure; failure != "" && !isExplained {
+		v.add(warning("%s", failure).advise("Recent events are missing, and this check misses deadlocks, and stuck locks whose callers give up. If that lasts, ask another instance."))
 	}
 	for _, d := range v.History.Deadlocks {
 		f := warning("%s", d.Text)
@@ -154,7 +140,8 @@ func (v *View) judgeLocks(outage *arbiterOutage) {
 		v.add(f)
 	}
 	if v.Expired > 0 {
-		v.add(warning("%s expired in the last minute without a release. The recent events name the holders.", count(v.Expired, "lock")))
+		v.add(warning("%s expired in the last minute without a release.", count(v.Expired, "lock")).
+			advise("The recent events name the holders and the reasons: check whether their work was finished. This warning ends a minute after the last expiry."))
 	}
 	v.add(v.findings...)
 }

@@ -3,11 +3,9 @@ package overview
 import (
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
-	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
@@ -15,7 +13,7 @@ import (
 
 // View is a cluster at one moment. The page serves it as JSON (docs/guides/monitoring.md).
 type View struct {
-	// State is the most severe level among the findings, or OK.
+	// State is the most severe level among the findings that are no Info, or OK.
 	State    Level     `json:"state"`
 	Summary  string    `json:"summary"`
 	Findings []Finding `json:"findings"`
@@ -52,8 +50,9 @@ type Cluster struct {
 	// Cause is the error behind StatusError.
 	Cause error `json:"-"`
 
-	verdict   verdict.Verdict
-	pauseLeft time.Duration // see client.HealthStatus
+	verdict    verdict.Verdict
+	pauseLeft  time.Duration // see client.HealthStatus
+	takeoverIn time.Duration // see client.Conditions
 }
 
 // RateLimited reports whether a limit caused StatusError. The cluster may be well.
@@ -66,9 +65,11 @@ type Member struct {
 	Answers  bool     `json:"answers"`
 	Problem  string   `json:"problem,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
-	Lag      *uint64  `json:"lag_entries"` // nil if no leader has told it
-	Disk     float64  `json:"disk_seconds"`
-	Version  string   `json:"version,omitempty"`
+	// Transition is "joining" or "leaving" while the member does so as planned.
+	Transition string  `json:"transition,omitempty"`
+	Lag        *uint64 `json:"lag_entries"` // nil if no leader has told it
+	Disk       float64 `json:"disk_seconds"`
+	Version    string  `json:"version,omitempty"`
 }
 
 // Table is the part of a view that shows locks.
@@ -100,11 +101,14 @@ type Table struct {
 	findings []Finding // about all locks and jobs
 }
 
+// hugeLag is more entries than any log has.
+const hugeLag = 1 << 40
+
 func clusterOf(status *client.ClusterStatus) Cluster {
 	c := Cluster{Members: []Member{}, CountsHidden: status.LockStats == nil, verdict: verdict.Judge(verdict.Witness{Status: status})}
 	c.MandateLeft = seconds(c.verdict.MandateLeft)
 	if status.Health != nil {
-		c.pauseLeft = status.Health.PauseLeft
+		c.pauseLeft, c.takeoverIn = status.Health.PauseLeft, verdict.HealthConditions(status.Health).TakeoverIn
 	}
 	if raft := status.RaftStatus; raft != nil {
 		c.Member, c.Leader, c.Term = raft.NodeID, raft.LeaderID, raft.Term
@@ -116,10 +120,10 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 	for _, m := range status.Members {
 		member := Member{
 			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: ownWarnings(m.Warnings),
-			Disk: m.DiskLatency.Seconds(), Version: m.Version,
+			Disk: m.DiskLatency.Seconds(), Version: m.Version, Transition: verdict.Transition(m),
 		}
 		// A leader that has never heard from a member counts its whole log, which begins at a huge index.
-		isUnheard := !m.Answers && status.RaftStatus != nil && m.Lag >= status.RaftStatus.CommitIndex
+		isUnheard := m.Lag >= hugeLag || !m.Answers && status.RaftStatus != nil && m.Lag >= status.RaftStatus.CommitIndex
 		if m.LagKnown && !isUnheard {
 			member.Lag = &m.Lag
 		}
@@ -127,7 +131,7 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 	}
 	if len(c.Members) == 0 && status.RaftStatus != nil {
 		// Before the first start, or for a caller that may not administer.
-		self := Member{Name: c.Member, Role: status.RaftStatus.Role, Answers: true}
+		self := Member{Name: c.Member, Role: status.RaftStatus.Role, Answers: true, Transition: c.verdict.Transition}
 		if h := status.Health; h != nil && h.Status != client.HealthStatusServing {
 			self.Problem = h.Message
 		}
@@ -137,10 +141,10 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 	return c
 }
 
-// ownWarnings leaves out what a leader says about changes of the voters. That is a finding about the cluster, and no fault of the leader.
+// ownWarnings leaves out what a leader says about changes of the voters. Like information, that is a finding about the cluster, and no fault of the member.
 func ownWarnings(notes []string) []string {
 	return slices.DeleteFunc(slices.Clone(notes), func(note string) bool {
-		return strings.HasPrefix(note, statustext.Change) || strings.HasPrefix(note, statustext.LastChange)
+		return verdict.KindOf(note) != verdict.Other
 	})
 }
 

@@ -5,6 +5,7 @@
  * @param {Finding} finding
  */
 function fillFinding(item, finding) {
+  item.dataset.level = finding.level ?? "";
   put($(".text", item), finding.text);
   const link = $("a", item);
   link.hidden = !finding.lock && !finding.job;
@@ -30,6 +31,7 @@ function showVerdict(state, summary, findings) {
 
 /** @param {Member} member */
 function stateOf(member) {
+  if (member.transition) return ["unknown", member.transition === "joining" ? "Joining" : "Leaving"];
   if (!member.answers) return ["down", "No answer"];
   if (member.problem) return ["down", "Not serving"];
   if (member.warnings) return ["warning", "Needs attention"];

@@ -31,6 +31,7 @@ interface Table {
 }
 
 interface Finding {
+  level?: string;
   text: string;
   lock?: string;
   job?: string;
@@ -45,6 +46,7 @@ interface Member {
   answers: boolean;
   problem?: string;
   warnings?: string[];
+  transition?: string;
   lag_entries: number | null;
   disk_seconds: number;
 }

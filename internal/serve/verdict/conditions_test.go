@@ -37,7 +37,7 @@ func TestConditionsCountWhateverTheTextsSay(t *testing.T) {
 		t.Errorf("a text without its condition: %+v", v)
 	}
 	for _, c := range []client.Conditions{{TwoClusters: "reworded"}, {PendingChange: "reworded"}, {ArbiterFailure: "reworded"}} {
-		if v := judge("a:Leader b c", c, "reworded"); v.IsWell() || len(v.Warnings) > 0 || v.TwoClusters != (c.TwoClusters != "") {
+		if v := judge("a:Leader b c", c, "reworded"); v.IsWell() || len(v.Notes) > 0 || v.TwoClusters != (c.TwoClusters != "") {
 			t.Errorf("%+v: %+v", c, v)
 		}
 	}

@@ -34,20 +34,68 @@ type Verdict struct {
 	// ArbiterFails: an instance cannot use the arbiter.
 	ArbiterFails bool
 
+	// Transition is set if the witness cannot judge the cluster, because it is joining or leaving.
+	Transition string
+	// HandsOver: there is no leader for a moment, because one leaves as planned.
+	HandsOver bool
+
 	Problems []Problem
-	// Warnings are the members' other notes, each after its member's name.
-	Warnings []string
+	// Notes are the members' other warnings.
+	Notes []Note
 	// Unknown says why the voters cannot be judged, or is "". That is no fault of the cluster.
 	Unknown string
 }
 
 // Problem is a reason not to stop a voter now.
 type Problem struct {
-	Text string
+	Kind Kind
+	// Member is the one that has it, or "".
+	Member string
+	Text   string
 	// Detail is what a member has said about it, or "".
 	Detail string
 	// Grave: the witness cannot serve locks, or they are not safe.
 	Grave bool
+	// Planned: it is a part of a rollout or another planned change, and needs no action.
+	Planned bool
+}
+
+// Note is a member's warning that is no Problem.
+type Note struct {
+	Kind         Kind
+	Member, Text string
+	Planned      bool
+}
+
+// Kind says what a Problem or a Note is about.
+type Kind int
+
+// The kinds.
+const (
+	Other Kind = iota
+	SecondCluster
+	NoLeader
+	Silent
+	CannotServe
+	CatchingUp
+	ArbiterFailure
+	Changing
+	LastChange
+	FewVoters
+	Takeover
+	LongTTLs
+)
+
+// KindOf returns the kind of a member's warning, which begins with a label for it.
+func KindOf(warning string) Kind {
+	for label, kind := range map[string]Kind{
+		statustext.Change: Changing, statustext.LastChange: LastChange, statustext.FewVoters: FewVoters, statustext.Takeover: Takeover, statustext.LongTTLs: LongTTLs,
+	} {
+		if strings.HasPrefix(warning, label) {
+			return kind
+		}
+	}
+	return Other
 }
 
 // IsWell reports whether the cluster is known to have no problem.
@@ -62,7 +110,7 @@ func Judge(witnesses ...Witness) Verdict {
 	best := slices.MaxFunc(all, compareAccounts)
 	v := Verdict{Leader: best.leader, Members: best.members}
 	if why := secondCluster(all); why != "" {
-		v.TwoClusters, v.Problems = true, []Problem{{Text: why, Grave: true}}
+		v.TwoClusters, v.Problems = true, []Problem{{Kind: SecondCluster, Text: why, Grave: true}}
 	}
 	v.judgeLeader(&best)
 	serving := 0
@@ -71,17 +119,19 @@ func Judge(witnesses ...Witness) Verdict {
 		if Votes(m) {
 			v.Voters++
 		}
-		if Votes(m) && m.Answers && m.Problem == "" {
+		if Votes(m) && Serves(m) {
 			serving++
 		}
 	}
 	v.FailureTolerance = max(0, serving-(v.Voters/2+1))
 	v.judgeArbiter(&best)
+	v.judgePlans(&best)
 	return v
 }
 
-func (v *Verdict) add(grave bool, detail, format string, args ...any) {
-	v.Problems = append(v.Problems, Problem{fmt.Sprintf(format, args...), detail, grave})
+func (v *Verdict) add(p Problem, format string, args ...any) {
+	p.Text = fmt.Sprintf(format, args...)
+	v.Problems = append(v.Problems, p)
 }
 
 func (v *Verdict) judgeLeader(a *account) {
@@ -90,42 +140,50 @@ func (v *Verdict) judgeLeader(a *account) {
 	case len(a.members) == 0:
 		v.Unknown = fmt.Sprintf("%s lists no members: it has not started, or its policy hides them; its state: %s", a.label, a.health.Message)
 		if a.health.Status == client.HealthStatusNotServing {
-			v.add(true, a.health.Message, "%s cannot serve", cmp.Or(a.self, a.label))
+			v.add(Problem{Kind: CannotServe, Member: a.self, Detail: a.health.Message, Grave: true}, "%s cannot serve", cmp.Or(a.self, a.label))
 		}
 	case a.named != "" && !slices.ContainsFunc(a.members, Votes): // a non-member that no voter has answered
 		v.Leader = a.named
 		v.Unknown = fmt.Sprintf("%s hears the leader %s, but lists no voters: give a voter's address", a.label, a.named)
 	case a.leader != "":
 	case len(a.members) > 1 && !others && a.named == "":
-		v.add(true, "", "%s reaches no other member. It is cut off, or the others are down. Ask another member.", a.self)
+		v.add(Problem{Kind: NoLeader, Member: a.self, Grave: true}, "%s reaches no other member. It is cut off, or the others are down. Ask another member.", a.self)
 	default:
-		v.add(false, "", "%s has no answer from a leader; its state: %s", a.label, a.health.Message)
+		v.add(Problem{Kind: NoLeader, Member: a.self}, "%s has no answer from a leader; its state: %s", a.label, a.health.Message)
 	}
 }
 
 func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
+	c := memberConditions(m)
+	moves, isPlanned := c.Transition != "", c.PlannedChange != ""
 	switch {
 	case !m.Answers:
-		v.add(false, m.Problem, "%s does not answer", m.Name)
+		v.add(Problem{Kind: Silent, Member: m.Name, Detail: m.Problem, Planned: moves}, "%s does not answer", m.Name)
 	case m.Problem != "":
-		v.add(isWitness, m.Problem, "%s cannot serve", m.Name)
+		v.add(Problem{Kind: CannotServe, Member: m.Name, Detail: m.Problem, Grave: isWitness, Planned: moves && c.ArbiterFailure == ""}, "%s cannot serve", m.Name)
 	case m.Role == roleLearner:
-		v.add(false, "", "%s is catching up, and has no vote yet", m.Name)
+		v.add(Problem{Kind: CatchingUp, Member: m.Name, Planned: moves}, "%s is catching up, and has no vote yet", m.Name)
 	}
-	c := memberConditions(m)
 	v.ArbiterFails = v.ArbiterFails || c.ArbiterFailure != ""
-	told := []string{c.TwoClusters, c.PendingChange} // secondCluster tells the first
 	if c.ArbiterFailure != "" && m.Problem == "" {
-		v.add(false, strings.TrimPrefix(c.ArbiterFailure, statustext.ArbiterFails), "%s cannot use the arbiter", m.Name)
-		told = append(told, c.ArbiterFailure)
+		v.add(Problem{Kind: ArbiterFailure, Member: m.Name, Detail: c.ArbiterFailure}, "%s cannot use the arbiter", m.Name)
 	}
 	if c.PendingChange != "" {
-		v.add(false, "", "%s: %s", m.Name, c.PendingChange)
+		v.add(Problem{Kind: Changing, Member: m.Name, Planned: isPlanned}, "%s: %s", m.Name, c.PendingChange)
 	}
-	for _, note := range m.Warnings {
-		if !slices.Contains(told, note) {
-			v.Warnings = append(v.Warnings, m.Name+": "+note)
+	v.addNotes(m, &c)
+}
+
+// addNotes leaves out the warnings that repeat a condition. secondCluster tells of two clusters.
+func (v *Verdict) addNotes(m *client.MemberStatus, c *client.Conditions) {
+	for _, text := range m.Warnings {
+		repeatsArbiter := c.ArbiterFailure != "" && strings.Contains(text, c.ArbiterFailure)
+		if repeatsArbiter || text == c.TwoClusters || text == c.PendingChange {
+			continue
 		}
+		kind := KindOf(text)
+		isPlanned := kind == Changing && c.PlannedChange != "" || c.Transition != "" && m.Problem != ""
+		v.Notes = append(v.Notes, Note{Kind: kind, Member: m.Name, Text: text, Planned: isPlanned})
 	}
 }
 

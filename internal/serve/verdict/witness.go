@@ -57,7 +57,9 @@ func compareAccounts(a, b account) int {
 }
 
 // hasMajority reports whether a leader and most voters have answered.
-func (a *account) hasMajority() bool {
+func (a *account) hasMajority() bool { return a.leader != "" && a.mostVotersAnswer() }
+
+func (a *account) mostVotersAnswer() bool {
 	balance := 0
 	for _, m := range a.members {
 		if Votes(m) && m.Answers {
@@ -66,7 +68,7 @@ func (a *account) hasMajority() bool {
 			balance--
 		}
 	}
-	return a.leader != "" && balance > 0
+	return balance > 0
 }
 
 func (a *account) hearsMember(name string) bool {

@@ -1,0 +1,126 @@
+package instance
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/statustext"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/census"
+	"github.com/raftlock/raftlock/internal/join/protocol"
+)
+
+// seatedFor is how long a new voter still counts as joining. A status can have reports of that age.
+const seatedFor = 1500 * time.Millisecond
+
+// transitions is what the leaders' views have told about instances that come and go. It lets a status
+// tell a planned change from a failure. Its maps never change, so copies may share them.
+type transitions struct {
+	// By name: when an instance was first listed, when it got its vote or came back, and when it last said that it closes.
+	listed, seated, closing map[string]time.Time
+	// about is the instance that the leader's plans have been about since that time.
+	about string
+	since time.Time
+}
+
+// after adds a view, which follows last.
+func (t transitions) after(last, v *protocol.View, now time.Time) transitions {
+	next := transitions{listed: map[string]time.Time{}, seated: newerThan(t.seated, now.Add(-seatedFor)), closing: newerThan(t.closing, now.Add(-2*recent))}
+	for _, r := range v.Instances {
+		next.listed[r.Name] = cmp.Or(t.listed[r.Name], now)
+		if _, hasClosed := next.closing[r.Name]; r.Closing {
+			next.closing[r.Name] = now
+		} else if hasClosed {
+			delete(next.closing, r.Name)
+			next.seated[r.Name] = now
+		}
+	}
+	for _, s := range v.Seats {
+		if before, _ := last.Seat(s.Name); s.Voter && !before.Voter && last.Seats != nil {
+			next.seated[s.Name] = now
+		}
+	}
+	step := shownChange(v)
+	if next.about, next.since = cmp.Or(step.About, step.Name), t.since; next.about != t.about {
+		next.since = now
+	}
+	return next
+}
+
+func newerThan(times map[string]time.Time, limit time.Time) map[string]time.Time {
+	kept := map[string]time.Time{}
+	maps.Copy(kept, times)
+	maps.DeleteFunc(kept, func(_ string, at time.Time) bool { return at.Before(limit) })
+	return kept
+}
+
+// shownChange is the first step of which a leader's notes tell.
+func shownChange(v *protocol.View) autopilot.Step { return cmp.Or(awaitedChange(v), v.Next) }
+
+func isWithin(at time.Time, d time.Duration) bool { return !at.IsZero() && time.Since(at) < d }
+
+// transitionOf is Conditions.Transition of another member.
+func (k *knowledge) transitionOf(name string) string {
+	place, _ := k.view.Seat(name)
+	switch {
+	case isWithin(k.transitions.closing[name], statustext.PlannedFor):
+		return statustext.Leaving
+	case !place.Voter, isWithin(k.transitions.seated[name], seatedFor): // the leader warns of a newcomer that takes long
+		return statustext.Joining
+	}
+	return ""
+}
+
+// markTransitions adds what members cannot say themselves, for example because they have gone.
+func (k *knowledge) markTransitions(members []*client.MemberStatus) {
+	for _, m := range members {
+		if transition := k.transitionOf(m.Name); transition != "" {
+			m.Conditions = cmp.Or(m.Conditions, new(client.Conditions))
+			m.Conditions.Transition = cmp.Or(m.Conditions.Transition, transition)
+		}
+	}
+}
+
+// clientStatus describes an instance that is no member.
+func (k *knowledge) clientStatus(r *census.Report) *client.MemberStatus {
+	m := &client.MemberStatus{Name: r.Name, Role: "Client", Answers: true, Problem: reportedProblem(r)}
+	if m.Problem != "" && isWithin(k.transitions.listed[r.Name], statustext.PlannedFor) && k.view.Conflict == "" {
+		m.Conditions = &client.Conditions{Transition: statustext.Joining}
+	}
+	return m
+}
+
+// plannedChange is Conditions.PlannedChange of a leader.
+func (k *knowledge) plannedChange() string {
+	step, t := shownChange(&k.view), &k.transitions
+	blamesMember := slices.Contains(failureReasons, step.Reason) && k.transitionOf(t.about) == ""
+	switch {
+	case step.Action == autopilot.None, blamesMember:
+		return ""
+	case t.about == "": // it waits for any free instance
+		return k.Name
+	case isWithin(t.since, statustext.PlannedFor):
+		return t.about
+	}
+	return ""
+}
+
+// failureReasons are those of steps that a failure may have caused.
+var failureReasons = []autopilot.Reason{autopilot.Dead, autopilot.Silent, autopilot.DiskLost, autopilot.Stalled}
+
+// ownTransition ends if the instance hears no leader: an outage is never planned.
+func (in *Instance) ownTransition(k *knowledge) string {
+	age := time.Since(in.started)
+	mayFindLeader := in.hasLeader(k) || age < in.reportTimeout() && k.arbiter.Failure() == nil
+	switch {
+	case in.life.Ctx.Err() != nil, k.closing && in.hasLeader(k):
+		return statustext.Leaving
+	case !chans.IsClosed(in.ready) && age < statustext.PlannedFor && mayFindLeader:
+		return statustext.Joining
+	}
+	return ""
+}

@@ -1,0 +1,128 @@
+package overview
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
+	"github.com/raftlock/raftlock/internal/serve/verdict"
+)
+
+const farBehind = 1000 // log entries
+
+// problemAdvice says what to do about a problem, and when its finding ends.
+var problemAdvice = map[verdict.Kind]string{
+	verdict.SecondCluster: "Stop all instances of the cluster whose tokens are lower. This ends when only one cluster is left.",
+	verdict.NoLeader:      "An election takes a few seconds. If this lasts, start the missing voters or repair the network. It ends when a leader answers.",
+	verdict.Silent:        "Check its process, its log and the network. This ends when it answers again, or is removed. With Join, a free instance replaces it.",
+	verdict.CannotServe:   "Its log and its readiness probe say more. This ends when it serves again.",
+	verdict.CatchingUp:    "Stop no voter until it has its vote. If that takes long, check its disk and network.",
+	verdict.Changing:      "Stop no voter now, and check the instance that it names. This ends when the change is complete.",
+}
+
+// noteRules say how bad a member's warning is, by its kind.
+var noteRules = map[verdict.Kind]struct {
+	level  Level
+	advice string
+}{
+	verdict.Changing:   {Warning, problemAdvice[verdict.Changing]},
+	verdict.LastChange: {Warning, "Find out from that instance's log why it has failed. This warning ends a minute after the change."},
+	verdict.FewVoters:  {Info, "To survive a failure, run two instances with an arbiter, or three without one."},
+	verdict.Takeover: {Info, "The cluster has recovered by itself, and no lock got a second holder. Work that ran then may have been cancelled, so check that it was repeated. " +
+		"This note ends an hour after the takeover."},
+	verdict.LongTTLs: {Info, "Nothing is broken. To shorten that pause, give fewer locks a TTL above DefaultTTL. This note ends a few minutes after they are released."},
+	verdict.Other:    {Warning, "That member's log says more. This warning ends with its cause."},
+}
+
+// judgeMembers shows the verdict. What the viewer may not see is no finding.
+func (v *View) judgeMembers(outage *arbiterOutage) {
+	outageLevel, isPlanned := Warning, false
+	for _, p := range v.verdict.Problems {
+		switch {
+		case p.Planned:
+			isPlanned = true
+		case outage.explains(p):
+			if p.Grave {
+				outageLevel = Down
+			}
+		case !v.repeatsOutage(p):
+			v.add(v.findingOf(p))
+		}
+	}
+	if outage != nil {
+		v.add(outage.finding(outageLevel))
+	}
+	for _, m := range v.Members {
+		if m.Answers && m.Problem == "" && m.Transition == "" && m.Lag != nil && *m.Lag >= farBehind {
+			v.add(warning("%s is %d log entries behind the leader.", m.Name, *m.Lag).advise("Check its disk and network. This warning ends when it has caught up."))
+		}
+	}
+	if isPlanned = v.judgeNotes() || isPlanned; isPlanned {
+		v.add(v.plannedChange())
+	}
+}
+
+// judgeNotes reports whether it has left out one that belongs to a planned change.
+func (v *View) judgeNotes() (isPlanned bool) {
+	for _, note := range v.verdict.Notes {
+		switch rule := noteRules[note.Kind]; {
+		case note.Planned:
+			isPlanned = true
+		case !v.isDownEverywhere(): // then each member repeats why
+			v.add(Finding{Level: rule.level, Text: note.Member + ": " + note.Text}.advise(rule.advice))
+		}
+	}
+	return isPlanned
+}
+
+func (v *View) findingOf(p verdict.Problem) Finding {
+	f := Finding{Level: Warning, Text: p.Text}.advise(problemAdvice[p.Kind])
+	if p.Grave {
+		f.Level = Down
+	}
+	if p.Kind == verdict.CannotServe && v.isDownEverywhere() {
+		f.Text, f.Advice = "No instance can serve", []string{"Trying another instance does not help. This ends when the cluster has a leader again."}
+		if v.takeoverIn > 0 {
+			f.Advice = []string{"Locks return by themselves after the takeover. Trying or restarting other instances does not help."}
+		}
+		for _, note := range v.verdict.Notes {
+			if note.Member == p.Member && note.Text != p.Detail {
+				f.Advice = append(f.Advice, note.Member+": "+note.Text)
+			}
+		}
+	}
+	if p.Detail != "" {
+		f.Text += ": " + p.Detail
+	}
+	return f
+}
+
+// isDownEverywhere is false for a member that is merely cut off: it cannot know how the others are.
+func (v *View) isDownEverywhere() bool {
+	members := v.verdict.Members
+	allAnswer := len(members) > 1 && !slices.ContainsFunc(members, func(m *client.MemberStatus) bool { return !m.Answers })
+	isStuckHere := slices.ContainsFunc(v.verdict.Problems, func(p verdict.Problem) bool { return p.Kind == verdict.CannotServe && p.Grave && !p.Planned })
+	return isStuckHere && !slices.ContainsFunc(members, verdict.Serves) && (allAnswer || v.takeoverIn > 0)
+}
+
+// repeatsOutage reports whether the problem of the member that was asked says the same.
+func (v *View) repeatsOutage(p verdict.Problem) bool {
+	return (p.Kind == verdict.NoLeader || p.Kind == verdict.CannotServe && !p.Grave) && v.isDownEverywhere()
+}
+
+// plannedChange replaces all that the members say about it.
+func (v *View) plannedChange() Finding {
+	var parts []string
+	for _, m := range v.Members {
+		if m.Transition != "" {
+			parts = append(parts, m.Name+" is "+m.Transition)
+		}
+	}
+	f := Finding{Level: Info, Text: "A planned change is under way."}
+	if parts != nil {
+		f.Text = "A planned change is under way: " + strings.Join(parts, ", ") + "."
+	}
+	return f.advise(fmt.Sprintf("No action is needed. It becomes a warning if it takes more than %v.", statustext.PlannedFor))
+}

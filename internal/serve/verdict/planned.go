@@ -1,0 +1,33 @@
+package verdict
+
+import (
+	"slices"
+
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
+)
+
+// Transition is statustext.Joining or statustext.Leaving while a member does so as planned, or "".
+func Transition(m *client.MemberStatus) string { return memberConditions(m).Transition }
+
+// Serves reports whether a member answers, and has no problem.
+func Serves(m *client.MemberStatus) bool { return m.Answers && m.Problem == "" }
+
+// judgePlans also marks the problems that only follow from a planned change.
+func (v *Verdict) judgePlans(a *account) {
+	isLeaving := func(m *client.MemberStatus) bool { return Transition(m) == statustext.Leaving }
+	hasFailed := func(m *client.MemberStatus) bool { return !m.Answers && Transition(m) == "" }
+	handsOver := slices.ContainsFunc(a.members, isLeaving) && !slices.ContainsFunc(a.members, hasFailed) && a.mostVotersAnswer()
+	// An instance that is not yet or no longer a part of the cluster cannot judge the others.
+	isOutside := a.health.Status == client.HealthStatusNotServing || a.leader == ""
+	if isOutside {
+		v.Transition = HealthConditions(a.health).Transition
+	}
+	v.HandsOver = handsOver && a.leader == ""
+	for i := range v.Problems {
+		p := &v.Problems[i]
+		lacksLeader := p.Kind == NoLeader || p.Kind == CannotServe && a.leader == ""
+		isExcused := v.Transition != "" && p.Kind != SecondCluster && p.Kind != ArbiterFailure
+		p.Planned = p.Planned || isExcused || handsOver && lacksLeader
+	}
+}

@@ -178,6 +178,7 @@ func (t *table) endGrant(l *openLock, g *lockRecord, how fsm.EndKind, due comman
 		t.remember(l.id, g.holder(), rejection{})
 	}
 	t.dropGrant(l, g)
+	t.endedGrants[len(t.endedGrants)-1].OthersHold = l.held()
 	from := len(t.events)
 	if promoted = t.promoteWaiters(l, due); promoted == 0 {
 		t.freeCount++

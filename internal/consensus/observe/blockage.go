@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -18,6 +17,7 @@ const (
 	// blockageGap is how long a blockage lasts after a waiter has given up.
 	blockageGap      = minuteLong
 	trackedBlockages = 2048
+	namedCallers     = 3
 )
 
 // blockages has the grants behind which waiters keep giving up. The table forgets such waiters, so a
@@ -31,7 +31,8 @@ type blockage struct {
 	token        int64 // of the lock's oldest grant
 	since, until int64
 	gaveUp       int64
-	exclusive    bool // a waiter has needed the whole lock
+	exclusive    bool     // a waiter has needed the whole lock
+	callers      []string // the last ones that have given up, the latest first
 }
 
 func (b *blockage) length() int64         { return b.until - b.since }
@@ -40,8 +41,8 @@ func (b *blockage) isOver(now int64) bool { return now-b.until > blockageGap }
 // note does nothing for a grant or a release while no waiter has given up.
 func (all *blockages) note(now int64, out *fsm.Outcome) {
 	for i := range out.Waits {
-		if w, event := &out.Waits[i], &out.Events[i]; event.Kind != fsm.Granted && event.Lock.Held() && !isStandby(w.Metadata) {
-			all.noteGivenUp(now, w, &event.Lock)
+		if w, event := &out.Waits[i], &out.Events[i]; event.Kind != fsm.Granted && event.Lock.Held() && !fsm.ExpectsStandbys(w.Metadata) {
+			all.noteGivenUp(now, w, event)
 		}
 	}
 	for i := 0; len(all.byLock) > 0 && i < len(out.Ends); i++ {
@@ -49,24 +50,29 @@ func (all *blockages) note(now int64, out *fsm.Outcome) {
 	}
 }
 
-// noteEnd also ends the blockage of a semaphore whose other permits move. Readers that pass do not help a writer.
+// noteEnd also ends the blockage of a semaphore whose other permits move. Readers that pass do not help a writer,
+// and nor does the end of one share among several.
 func (all *blockages) noteEnd(end *fsm.End) {
-	if b := all.byLock[end.Lock]; b != nil && (b.token == end.Token || !b.exclusive) {
+	if b := all.byLock[end.Lock]; b != nil && (!end.OthersHold || !b.exclusive) {
 		delete(all.byLock, end.Lock)
 	}
 }
 
-func (all *blockages) noteGivenUp(now int64, w *fsm.Wait, lock *command.Lock) {
+func (all *blockages) noteGivenUp(now int64, w *fsm.Wait, event *fsm.Event) {
+	lock := &event.Lock
 	began := max(now-w.Waited, lock.Acquired)
 	b := all.byLock[lock.ID]
 	if b == nil && !all.makeRoom(now) {
 		return
 	}
-	if b == nil || b.token != lock.Version || b.isOver(began) {
+	if b == nil || b.token != lock.Version && lock.Acquired >= b.until || b.isOver(began) {
 		b = &blockage{token: lock.Version, since: began}
 		all.byLock[lock.ID] = b
 	}
-	b.since, b.until, b.gaveUp, b.exclusive = min(b.since, began), now, b.gaveUp+1, b.exclusive || w.Exclusive
+	b.token, b.since, b.until = lock.Version, max(min(b.since, began), lock.Acquired), now
+	b.gaveUp, b.exclusive = b.gaveUp+1, b.exclusive || w.Exclusive
+	others := slices.DeleteFunc(b.callers, func(caller string) bool { return caller == event.ID.Client })
+	b.callers = slices.Insert(others[:min(len(others), namedCallers-1)], 0, event.ID.Client)
 }
 
 // makeRoom drops only blockages that are over: a flood of new ones must not push out the longest.
@@ -92,7 +98,8 @@ func (r *Recorder) Blockages() (list []*pb.Blockage) {
 	for _, lock := range locks[:min(len(locks), diagnostics.MaxBlockages)] {
 		b := all[lock]
 		list = append(list, &pb.Blockage{
-			LockId: lock, Token: b.token, GaveUp: b.gaveUp, Since: timestamppb.New(time.UnixMicro(b.since)), Until: timestamppb.New(time.UnixMicro(b.until)),
+			LockId: lock, Token: b.token, GaveUp: b.gaveUp, Callers: slices.Clone(b.callers),
+			Since: timestamppb.New(time.UnixMicro(b.since)), Until: timestamppb.New(time.UnixMicro(b.until)),
 		})
 	}
 	return list

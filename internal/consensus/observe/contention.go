@@ -8,8 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/raftlock/raftlock/internal/call/input"
-	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -48,7 +46,7 @@ type tally struct {
 
 func (c *contention) note(now int64, out *fsm.Outcome) {
 	for i := range out.Waits {
-		if w := &out.Waits[i]; !isStandby(w.Metadata) {
+		if w := &out.Waits[i]; !fsm.ExpectsStandbys(w.Metadata) {
 			event := &out.Events[i]
 			c.tallyOf(now, event.Lock.ID).addWait(now, w.Waited, event)
 		}
@@ -58,10 +56,6 @@ func (c *contention) note(now int64, out *fsm.Outcome) {
 			c.tallyOf(now, end.Lock).addHold(end.Held, end.Owner)
 		}
 	}
-}
-
-func isStandby(m command.Metadata) bool {
-	return slices.ContainsFunc(m, func(p command.Pair) bool { return p.Key == input.LeadKey || p.Key == input.GroupKey })
 }
 
 func (t *tally) addWait(now, waited int64, event *fsm.Event) {

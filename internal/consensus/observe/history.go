@@ -18,7 +18,7 @@ import (
 // keptEvents has a limit for each kind, so that a burst of expiries leaves the others alone. With the
 // longest names, a history must fit into a peer's hello.
 var keptEvents = [...]int{
-	pb.Event_EXPIRY: 200, pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10,
+	pb.Event_FORCED_RELEASE: 50, pb.Event_LEADER_CHANGE: 50, pb.Event_DEADLOCK: 10,
 	pb.Event_INSTANCE_LOST: 50, pb.Event_RELEASE_AT_RESTART: 50, pb.Event_TAKEOVER: 1,
 }
 
@@ -34,14 +34,14 @@ const (
 // history is what a member remembers. Every member keeps one, so that the next leader has it.
 type history struct {
 	sync.Mutex
-	since      int64 // µs
-	started    int64 // µs; of the time before, the member knows only what its log has
-	replayed   bool  // the log had calls from that time
-	contention contention
-	blockages  blockages
-	events     [len(keptEvents)][]*pb.Event // by kind, the oldest first
-	ofGroups   []*pb.Event                  // their expiries, with the same limit
-	early      []*pb.Loss                   // reported before their grants have expired
+	since              int64 // µs
+	started            int64 // µs; of the time before, the member knows only what its log has
+	replayed           bool  // the log had calls from that time
+	contention         contention
+	blockages          blockages
+	events             [len(keptEvents)][]*pb.Event // by kind, the oldest first
+	expiries, ofGroups expiries                     // these are not in events
+	early              []*pb.Loss                   // reported before their grants have expired
 }
 
 // Applied adds what an entry did to the history. Every member calls it, also when it replays its log.
@@ -84,7 +84,9 @@ func explains(loss *pb.Loss, expiry *pb.Event) bool {
 func (h *history) add(e *pb.Event) {
 	switch {
 	case e.Kind == pb.Event_EXPIRY && input.IsGroupLock(e.LockId):
-		h.ofGroups = appendLatest(h.ofGroups, e, keptEvents[e.Kind])
+		h.ofGroups.add(e)
+	case e.Kind == pb.Event_EXPIRY:
+		h.expiries.add(e)
 	case e.Kind > 0 && int(e.Kind) < len(keptEvents): // a newer peer may know other kinds
 		h.events[e.Kind] = appendLatest(h.events[e.Kind], e, keptEvents[e.Kind])
 	}
@@ -131,13 +133,17 @@ func (r *Recorder) ExplainLoss(loss *pb.Loss) {
 	h := &r.history
 	h.Lock()
 	defer h.Unlock()
-	for _, expiry := range slices.Concat(h.events[pb.Event_EXPIRY], h.ofGroups) {
+	for _, expiry := range slices.Concat(h.expiries.events, h.ofGroups.events) {
 		if explains(loss, expiry) {
 			expiry.Reason = diagnostics.Explain(loss)
 			return
 		}
 	}
 	h.early = appendLatest(h.early, loss, keptLosses)
+}
+
+func (h *history) allEvents() []*pb.Event {
+	return slices.Concat(h.ofGroups.events, h.expiries.events, slices.Concat(h.events[:]...))
 }
 
 // History returns a copy of what this member remembers.
@@ -154,12 +160,17 @@ func (r *Recorder) History() *pb.History {
 		answer.Notes = []string{"The member that keeps this history started at " + started.UTC().Format("15:04:05 MST") +
 			". Earlier deadlocks, forced releases, leader changes and reasons for expiries are missing."}
 	}
+	for _, until := range []time.Time{h.expiries.droppedUntil, h.ofGroups.droppedUntil} {
+		if until.After(hourBegins) && until.After(answer.ExpiriesDroppedUntil.AsTime()) {
+			answer.ExpiriesDroppedUntil = timestamppb.New(until)
+		}
+	}
 	for _, takeover := range h.events[pb.Event_TAKEOVER] {
 		if at := takeover.Time.AsTime(); at.After(hourBegins) {
 			answer.Notes = append(answer.Notes, "A takeover at "+at.Format("15:04:05 MST")+" has emptied the history. Earlier contention and events are missing.")
 		}
 	}
-	for _, e := range slices.Backward(slices.Concat(h.ofGroups, slices.Concat(h.events[:]...))) {
+	for _, e := range slices.Backward(h.allEvents()) {
 		answer.Events = append(answer.Events, proto.CloneOf(e))
 	}
 	slices.SortStableFunc(answer.Events, func(a, b *pb.Event) int { return b.Time.AsTime().Compare(a.Time.AsTime()) })

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -18,11 +19,11 @@ import (
 func (in *Instance) publishEvents(k *knowledge) {
 	p := in.pilot
 	for _, lost := range p.attendance.Update(time.Now(), in.contacts(), in.reportTimeout()) {
-		what := " has gone silent without a shutdown: it has died, or is frozen or cut off"
+		what, at := " has gone silent without a shutdown: it has died, or is frozen or cut off", cmp.Or(k.transitions.heard[lost.Name], time.Now())
 		if lost.Restarted {
-			what = " has died, and was started again"
+			what, at = " has died, and was started again", time.Now()
 		}
-		k.seat.locks.Publish(&pb.Event{Kind: pb.Event_INSTANCE_LOST, Reason: input.Printable(lost.Name, input.MaxID) + what})
+		k.seat.locks.Publish(&pb.Event{Kind: pb.Event_INSTANCE_LOST, Time: timestamppb.New(at), Reason: input.Printable(lost.Name, input.MaxID) + what})
 	}
 	// Each leader publishes the last takeover, because it may have joined after it.
 	if r := k.arbiter.Known(); r != nil && r.Generation == k.Generation && r.Generation != p.toldGeneration {
@@ -30,6 +31,13 @@ func (in *Instance) publishEvents(k *knowledge) {
 		if t := r.Began; t.Reason != mandate.Bootstrap && !t.At.IsZero() {
 			k.seat.locks.Publish(&pb.Event{Kind: pb.Event_TAKEOVER, Time: timestamppb.New(t.At), Reason: describeTakeover(t)})
 		}
+	}
+}
+
+// inheritHistory may be called for a nil seat, and again and again.
+func (s *seat) inheritHistory() {
+	if s.serves() {
+		s.locks.InheritHistory()
 	}
 }
 

@@ -22,6 +22,8 @@ const seatedFor = 1500 * time.Millisecond
 type transitions struct {
 	// By name: when an instance was first listed, when it got its vote or came back, and when it last said that it closes.
 	listed, seated, closing map[string]time.Time
+	// heard is when an instance was last listed. After an outage, that dates its loss.
+	heard map[string]time.Time
 	// about is the instance that the leader's plans have been about since that time.
 	about string
 	since time.Time
@@ -30,7 +32,9 @@ type transitions struct {
 // after adds a view, which follows last.
 func (t transitions) after(last, v *protocol.View, now time.Time) transitions {
 	next := transitions{listed: map[string]time.Time{}, seated: newerThan(t.seated, now.Add(-seatedFor)), closing: newerThan(t.closing, now.Add(-2*recent))}
+	next.heard = newerThan(t.heard, now.Add(-time.Hour))
 	for _, r := range v.Instances {
+		next.heard[r.Name] = now
 		next.listed[r.Name] = cmp.Or(t.listed[r.Name], now)
 		if _, hasClosed := next.closing[r.Name]; r.Closing {
 			next.closing[r.Name] = now

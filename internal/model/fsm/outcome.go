@@ -61,6 +61,7 @@ type End struct {
 
 	Unclaimed    bool // no call was told of it
 	AwaitedShare bool // it was a share of a lock with waiters, so its end may have served none
+	OthersHold   bool // the lock has other grants
 }
 
 // EndKind says why a grant has ended.

@@ -17,7 +17,7 @@ func (g Client) GetHistory(ctx context.Context) (*pb.History, error) {
 
 // visibleHistory names what it keeps, so that new fields and kinds are hidden until somebody decides.
 func (c *caller) visibleHistory(rights *access.Rights, all *pb.History) *pb.History {
-	part := &pb.History{Since: all.Since, Until: all.Until, Notes: all.Notes}
+	part := &pb.History{Since: all.Since, Until: all.Until, Notes: all.Notes, ExpiriesDroppedUntil: all.ExpiriesDroppedUntil}
 	for _, lock := range all.Contended {
 		if rights.Allow(access.Look, lock.LockId) {
 			lock.LongestHolder = c.displayOwner(lock.LongestHolder)
@@ -26,26 +26,37 @@ func (c *caller) visibleHistory(rights *access.Rights, all *pb.History) *pb.Hist
 	}
 	for _, b := range all.Blockages {
 		if rights.Allow(access.Look, b.LockId) {
+			for i, caller := range b.Callers {
+				b.Callers[i] = c.displayOwner(caller)
+			}
 			part.Blockages = append(part.Blockages, b)
 		}
 	}
-	for _, e := range all.Events {
-		// Everybody may know who leads, but only administrators see the other instances.
-		isPublic := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_TAKEOVER
-		seesInstance := e.Kind == pb.Event_INSTANCE_LOST && rights.Administer
-		seesLock := e.LockId != "" && rights.Allow(access.Look, e.LockId)
-		e.Holder, e.Deadlock = c.displayOwner(e.Holder), c.visibleDeadlock(rights, e.Deadlock)
-		seesDeadlock := e.Deadlock != nil
-		if isPublic || seesInstance || seesLock || seesDeadlock {
-			part.Events = append(part.Events, e)
-		}
-	}
+	part.Events = c.visibleEvents(rights, all.Events)
 	for _, d := range all.Deadlocks {
 		if visible := c.visibleDeadlock(rights, d); visible != nil {
 			part.Deadlocks = append(part.Deadlocks, visible)
 		}
 	}
 	return part
+}
+
+func (c *caller) visibleEvents(rights *access.Rights, events []*pb.Event) (visible []*pb.Event) {
+	for _, e := range events {
+		// Everybody may know who leads, but only administrators see the other instances.
+		isPublic := e.Kind == pb.Event_LEADER_CHANGE || e.Kind == pb.Event_TAKEOVER
+		seesInstance := e.Kind == pb.Event_INSTANCE_LOST && rights.Administer
+		seesLock := e.LockId != "" && rights.Allow(access.Look, e.LockId)
+		e.Holder, e.Deadlock = c.displayOwner(e.Holder), c.visibleDeadlock(rights, e.Deadlock)
+		if !rights.Administer { // the count may include hidden locks
+			e.Dropped = 0
+		}
+		seesDeadlock := e.Deadlock != nil
+		if isPublic || seesInstance || seesLock || seesDeadlock {
+			visible = append(visible, e)
+		}
+	}
+	return visible
 }
 
 // visibleDeadlock returns nil if the caller may look at none of the held locks.

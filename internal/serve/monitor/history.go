@@ -3,12 +3,14 @@ package monitor
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
+	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -64,6 +66,34 @@ func (m *Monitor) read() *pb.History {
 	own := m.ownHistory()
 	own.Notes = slices.Insert(own.Notes, 0, "Deadlock detection is unavailable: no leader answers. This is the history of "+m.cfg.Name+".")
 	return own
+}
+
+// Inherit makes a new member fetch the history from another one, so that it outlasts a rollout. Only the first call counts.
+func (m *Monitor) Inherit() {
+	m.inheriting.Do(func() { m.cfg.Life.Go("inherit the history", m.inherit) })
+}
+
+// inherit takes the longest history. It asks all members at once, because one may be about to stop.
+func (m *Monitor) inherit() {
+	roster, err := m.cfg.Loop.Look(m.cfg.Life.Ctx, (*replica.Replica).KnownMembers)
+	if err != nil {
+		return
+	}
+	legacies := make([]*pb.History, len(roster.Members))
+	var asking sync.WaitGroup
+	for i, member := range roster.Members {
+		if member.Name != m.cfg.Name && member.Node != 0 {
+			asking.Go(func() {
+				if answer, err := m.send(member.Name, peerLimit, message{inherits: true}); err == nil {
+					legacies[i] = answer.history
+				}
+			})
+		}
+	}
+	asking.Wait()
+	if legacies = slices.DeleteFunc(legacies, func(h *pb.History) bool { return h.GetSince() == nil }); len(legacies) > 0 {
+		m.cfg.Recorder.Inherit(slices.MinFunc(legacies, func(a, b *pb.History) int { return a.Since.AsTime().Compare(b.Since.AsTime()) }))
+	}
 }
 
 func (m *Monitor) ownHistory() *pb.History {

@@ -14,17 +14,19 @@ const version = 1
 
 // message is a request or an answer between members.
 type message struct {
-	asks    bool // for the history
-	report  *pb.ReportRequest
-	history *pb.History // of a request, only the events count
+	asks     bool // for the history
+	inherits bool // it asks for the recorder's Legacy
+	report   *pb.ReportRequest
+	history  *pb.History // of a request, only the events count
 }
 
 // encoded is a message in a hello.
 type encoded struct {
-	Version int    `json:"version"`
-	Asks    bool   `json:"asks,omitempty"`
-	Report  []byte `json:"report,omitempty"`
-	History []byte `json:"history,omitempty"`
+	Version  int    `json:"version"`
+	Asks     bool   `json:"asks,omitempty"`
+	Report   []byte `json:"report,omitempty"`
+	History  []byte `json:"history,omitempty"`
+	Inherits bool   `json:"inherits,omitempty"`
 }
 
 func (m message) encode() ([]byte, error) {
@@ -33,7 +35,7 @@ func (m message) encode() ([]byte, error) {
 	if err := errors.Join(badReport, badHistory); err != nil {
 		return nil, err
 	}
-	return json.Marshal(encoded{version, m.asks, report, history})
+	return json.Marshal(encoded{version, m.asks, report, history, m.inherits})
 }
 
 func decode(text []byte) (message, error) {
@@ -41,6 +43,6 @@ func decode(text []byte) (message, error) {
 	if json.Unmarshal(text, &e) != nil || e.Version != version {
 		return message{}, errors.New("the diagnostics message is unreadable")
 	}
-	m := message{asks: e.Asks, report: new(pb.ReportRequest), history: new(pb.History)}
+	m := message{asks: e.Asks, inherits: e.Inherits, report: new(pb.ReportRequest), history: new(pb.History)}
 	return m, errors.Join(proto.Unmarshal(e.Report, m.report), proto.Unmarshal(e.History, m.history))
 }

@@ -46,8 +46,9 @@ type Config struct {
 
 // Monitor has a goroutine while it has waits to watch, or news to pass on. Its methods may be called concurrently.
 type Monitor struct {
-	cfg  Config
-	logs loglimit.Limiter
+	cfg        Config
+	logs       loglimit.Limiter
+	inheriting sync.Once
 
 	mu        sync.Mutex
 	running   bool
@@ -130,6 +131,8 @@ func (m *Monitor) Receive(request []byte) ([]byte, error) {
 	var answer message
 	if got.asks {
 		answer.history = m.ownHistory()
+	} else if got.inherits {
+		answer.history = m.cfg.Recorder.Legacy()
 	}
 	return answer.encode()
 }

@@ -32,7 +32,7 @@ func (c *Backend) GetHistory(ctx context.Context) (*pb.History, error) {
 }
 
 // Report implements diagnostics.Service. It fails while the report could not reach a leader.
-func (c *Backend) Report(_ context.Context, req *pb.ReportRequest) error {
+func (c *Backend) Report(ctx context.Context, req *pb.ReportRequest) error {
 	const op = "Report"
 	if f := failure.Faulty(pb.ErrorCode_INVALID_ARGUMENT, checkReport(req)); f != nil {
 		return ErrorOf(op, f, nil)
@@ -40,9 +40,17 @@ func (c *Backend) Report(_ context.Context, req *pb.ReportRequest) error {
 	if leader, _ := c.member.cfg.Leader(); leader == "" {
 		return ErrorOf(op, failure.Explained(pb.ErrorCode_UNAVAILABLE, failure.OutcomeNotProposed, "no leader is known"), nil)
 	}
+	if len(req.GetLosses()) > 0 { // a leader that was frozen may be deposed without knowing it, and would tell nobody
+		if err := c.member.CatchUp(ctx, op); err != nil {
+			return err
+		}
+	}
 	c.member.cfg.Monitor.Report(req)
 	return nil
 }
+
+// InheritHistory is monitor.Monitor.Inherit.
+func (c *Backend) InheritHistory() { c.member.cfg.Monitor.Inherit() }
 
 // Publish adds an event to the history of all members.
 func (c *Backend) Publish(e *pb.Event) { c.member.cfg.Monitor.Publish(e) }

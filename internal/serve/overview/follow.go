@@ -3,11 +3,13 @@ package overview
 import (
 	"context"
 	"iter"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/pb"
 )
 
 const (
@@ -98,9 +100,11 @@ func (h *latestHistory) get() History {
 func followTable(ctx context.Context, from Source, s search, history func() History, out chan<- Table) {
 	changes := watcher{from: from, changed: make(chan struct{})}
 	defer changes.stop()
+	var stuck []*pb.Blockage
 	for least := minPause; ; {
 		begun := time.Now()
-		table := readTable(ctx, from, s, history)
+		table := readTable(ctx, from, s, func() History { return history().with(stuck) })
+		stuck = stillNews(table.stuck, stuck)
 		rest := min(max(least, restFactor*time.Since(begun)), readLimit)
 		if !send(ctx, out, table) {
 			return
@@ -115,6 +119,34 @@ func followTable(ctx context.Context, from Source, s search, history func() Hist
 			least = busyPause
 		}
 	}
+}
+
+// stillNews adds to the waits of this listing those earlier ones whose end the history may not have yet.
+// Without them, a warning would vanish for a moment when its last waiter gives up.
+func stillNews(current, earlier []*pb.Blockage) []*pb.Blockage {
+	for _, b := range earlier {
+		if time.Since(b.Until.AsTime()) < 4*refresh && !slices.ContainsFunc(current, isOf(b.LockId)) {
+			current = append(current, b)
+		}
+	}
+	return current
+}
+
+func isOf(lock string) func(*pb.Blockage) bool {
+	return func(b *pb.Blockage) bool { return b.LockId == lock }
+}
+
+// with adds blockages, or replaces older ones.
+func (h History) with(waits []*pb.Blockage) History {
+	h.blockages = slices.Clone(h.blockages)
+	for _, b := range waits {
+		if i := slices.IndexFunc(h.blockages, isOf(b.LockId)); i < 0 {
+			h.blockages = slices.Insert(h.blockages, 0, b)
+		} else if h.blockages[i].Until.AsTime().Before(b.Until.AsTime()) {
+			h.blockages[i] = b
+		}
+	}
+	return h
 }
 
 // watcher tells when a lock is granted or freed.

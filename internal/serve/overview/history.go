@@ -18,6 +18,8 @@ import (
 const (
 	maxContended     = 10
 	maxEventsOfAKind = 10
+	// fewExpiries of one process get a row each.
+	fewExpiries = 3
 )
 
 // History is the part of a view that looks back.
@@ -29,6 +31,8 @@ type History struct {
 	// Events has the latest of each kind, the newest first. MatchingEvents counts them, shown or not.
 	Events         []Event `json:"events,omitempty"`
 	MatchingEvents int     `json:"matching_events,omitempty"`
+	// EventsNote says that events were dropped, which may have matched.
+	EventsNote string `json:"events_note,omitempty"`
 	// Deadlocks are all that exist now. A search does not hide them.
 	Deadlocks []Deadlock `json:"deadlocks,omitempty"`
 	// Notes say what is unavailable.
@@ -59,7 +63,7 @@ type Event struct {
 	Holder string    `json:"holder,omitempty"`
 	Token  int64     `json:"token,string,omitempty"`
 	Reason string    `json:"reason"`
-	// More counts the other locks of the same group that have expired with this one.
+	// More counts the other locks of the same process, and group if any, that have expired with this one.
 	More int `json:"more,omitempty"`
 }
 
@@ -117,6 +121,9 @@ func historyOf(all *pb.History, matches filter) History {
 			h.Contended = append(h.Contended, contentionOf(c))
 		}
 	}
+	if until := all.ExpiriesDroppedUntil; until != nil {
+		h.EventsNote = "Some expiries up to " + until.AsTime().Format("15:04:05 MST") + " are no longer kept, so a search cannot find them."
+	}
 	seen := map[string]int{}
 	for _, e := range eventsOf(all.Events, matches) {
 		h.MatchingEvents++
@@ -131,20 +138,24 @@ func historyOf(all *pb.History, matches filter) History {
 	return h
 }
 
-// eventsOf returns the events that match. The locks of a group that one process has lost together are one event.
+// eventsOf returns the events that match. The locks that one process has lost together are one event.
 func eventsOf(all []*pb.Event, matches filter) (events []Event) {
 	const durationChars = "0123456789.hms" // each lock notices a pause of another length
 	latest := map[[3]string]int{}          // by group, process and reason
-	for _, e := range all {
+	all = slices.DeleteFunc(slices.Clone(all), func(e *pb.Event) bool {
 		matchesLink := func(link *pb.Deadlock_Link) bool { return matches(link.LockId, link.Holder) }
-		if !matches(e.LockId, cmp.Or(e.Holder, e.Reason)) && !slices.ContainsFunc(e.Deadlock.GetLinks(), matchesLink) {
-			continue
-		}
+		return !matches(e.LockId, cmp.Or(e.Holder, e.Reason)) && !slices.ContainsFunc(e.Deadlock.GetLinks(), matchesLink)
+	})
+	lost := expiriesByProcess(all)
+	for _, e := range all {
 		event := eventOf(e)
-		if e.Kind == pb.Event_EXPIRY && input.IsGroupLock(e.LockId) {
-			key := [3]string{grouprecord.GroupOf(e.LockId), diagnostics.ProcessOf(e.Holder), strings.TrimRight(e.Reason, durationChars)}
+		if matches("", e.Holder) { // the names of these are gone
+			event.More = int(e.Dropped)
+		}
+		if e.Kind == pb.Event_EXPIRY && (input.IsGroupLock(e.LockId) || lost[diagnostics.ProcessOf(e.Holder)] > fewExpiries) {
+			key := [3]string{groupOf(e.LockId), diagnostics.ProcessOf(e.Holder), strings.TrimRight(e.Reason, durationChars)}
 			if i, known := latest[key]; known && events[i].Time.Sub(event.Time) < time.Minute {
-				events[i].More++
+				events[i].More += 1 + event.More
 				continue
 			}
 			latest[key] = len(events)
@@ -152,6 +163,23 @@ func eventsOf(all []*pb.Event, matches filter) (events []Event) {
 		events = append(events, event)
 	}
 	return events
+}
+
+func expiriesByProcess(events []*pb.Event) map[string]int64 {
+	counts := map[string]int64{}
+	for _, e := range events {
+		if e.Kind == pb.Event_EXPIRY {
+			counts[diagnostics.ProcessOf(e.Holder)]++
+		}
+	}
+	return counts
+}
+
+func groupOf(lock string) string {
+	if !input.IsGroupLock(lock) {
+		return ""
+	}
+	return grouprecord.GroupOf(lock)
 }
 
 func contentionOf(c *pb.Contention) Contention {

@@ -50,7 +50,7 @@ func TestSearchFindsHistoryBeyondTheLimits(t *testing.T) {
 	for i := range 30 {
 		name := fmt.Sprint("order/", i)
 		all.Contended = append(all.Contended, &pb.Contention{LockId: name})
-		all.Events = append(all.Events, &pb.Event{Kind: pb.Event_EXPIRY, LockId: name})
+		all.Events = append(all.Events, &pb.Event{Kind: pb.Event_EXPIRY, LockId: name, Holder: fmt.Sprint("web-", i)})
 	}
 	all.Events = append(all.Events, &pb.Event{Kind: pb.Event_LEADER_CHANGE}, &pb.Event{Kind: pb.Event_DEADLOCK, Deadlock: cycle})
 	synctest.Test(t, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestLostItemsOfAGroupDoNotHideALostLock(t *testing.T) {
 		holder.Resume()
 		time.Sleep(5 * time.Second)
 		events := overview.Read(t.Context(), cluster.Node(0).Client(), "").History.Events
-		if len(events) != 3 || events[0].More != 199 || events[1].Lock != "invoices" || !strings.Contains(events[1].Reason, "process was paused") {
+		if len(events) != 3 || events[0].More != 249 || events[1].Lock != "invoices" || !strings.Contains(events[1].Reason, "process was paused") {
 			t.Errorf("want the group, the lock and the first election, but the events are %+v", events)
 		}
 		if !strings.Contains(log.String(), "lock=invoices") {

@@ -27,7 +27,7 @@ type Lock struct {
 	// LongestWait counts all waiters. Queue has only the first ones.
 	LongestWait float64  `json:"longest_wait_seconds"`
 	Queue       []Waiter `json:"queue,omitempty"`
-	// Lead marks a lock of client.Lead, a job or a group. Its waiters are standbys: they are meant to wait.
+	// Lead marks a lock of client.Lead, a job or a group. All its waiters are standbys: they are meant to wait.
 	Lead bool `json:"lead,omitempty"`
 	// Caller is the identity and address of a holder that has asked over HTTP.
 	Caller string `json:"caller,omitempty"`
@@ -37,6 +37,8 @@ type Lock struct {
 	// Stuck says that this grant has kept others waiting for long. GaveUp counts those that no longer wait.
 	Stuck  bool  `json:"stuck,omitempty"`
 	GaveUp int64 `json:"gave_up,omitempty"`
+	// LastGaveUp has the last few of them, the latest first.
+	LastGaveUp []string `json:"last_gave_up,omitempty"`
 	// InFull is set in a search for this very name. Only then, or if the lock is stuck, it has Process and Metadata.
 	InFull   bool              `json:"in_full,omitempty"`
 	Process  string            `json:"process,omitempty"`
@@ -56,8 +58,8 @@ func lockOf(q *queue, s search, now time.Time) Lock {
 	l := Lock{
 		Name: q.LockID, Holder: q.OwnerID, Token: q.Version, Since: q.AcquiredAt.UTC(),
 		HeldFor: seconds(now.Sub(q.AcquiredAt)), Left: seconds(q.ExpiresAt.Sub(now)), Waiters: q.WaiterCount,
-		Holders: max(1, q.HolderCount), Lead: hasStandbys(q.LockInfo), Caller: q.Metadata[input.CallerKey],
-		Stuck: q.isStuck(), GaveUp: q.gaveUp, InFull: s.isFor(q.LockID),
+		Holders: max(1, q.HolderCount), Lead: hasStandbys(q.LockInfo) && contenders(q.LockInfo) == 0, Caller: q.Metadata[input.CallerKey],
+		Stuck: q.isStuck(), GaveUp: q.gaveUp, LastGaveUp: q.callers, InFull: s.isFor(q.LockID),
 	}
 	limit := maxClients
 	if l.InFull {

@@ -1,6 +1,10 @@
 package overview
 
-import "github.com/raftlock/raftlock/internal/call/diagnostics"
+import (
+	"slices"
+
+	"github.com/raftlock/raftlock/internal/call/diagnostics"
+)
 
 // nameClients fills Names.
 func (v *View) nameClients() {
@@ -12,7 +16,7 @@ func (v *View) nameClients() {
 	}
 	for _, l := range v.Locks {
 		add(l.Holder)
-		for _, holder := range l.OtherHolders {
+		for _, holder := range slices.Concat(l.OtherHolders, l.LastGaveUp) {
 			add(holder)
 		}
 		for _, w := range l.Queue {

@@ -2,7 +2,6 @@ package overview_test
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -100,7 +99,7 @@ func TestLostQuorumIsOneFindingAndItsTakeoverIsInformation(t *testing.T) {
 		d.Kill(all[0], all[1])
 		time.Sleep(25 * time.Second)
 		v := overview.Read(t.Context(), all[2].Client(), "")
-		if !strings.HasPrefix(v.Summary, "Locks do not work anywhere: an instance takes over in ") || strings.Count(fmt.Sprint(v.Findings, v.History.Notes), "the arbiter's record") != 1 {
+		if !strings.HasPrefix(v.Summary, "Locks do not work anywhere: an instance takes over in ") || !finds(v, "No instance can serve") || finds(v, "has no answer from a leader") {
 			t.Errorf("%s: %v %v", v.Summary, v.Findings, v.History.Notes)
 		}
 		time.Sleep(4 * time.Minute)

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
@@ -29,6 +31,7 @@ type queue struct {
 	longestWait time.Duration
 	blocked     time.Duration // how long its oldest grant has kept others waiting
 	gaveUp      int64         // in that time
+	callers     []string      // the last of those, the latest first
 	moves       bool          // it was granted while its oldest waiter waited
 	deadlocked  bool
 }
@@ -72,7 +75,7 @@ func readQueues(ctx context.Context, from Source, history func() History) (all q
 		}
 	}
 	all.unreadStuck = int32(max(0, len(missing)-maxLookUps))
-	all.mayBeMore = len(h.blockages) == diagnostics.MaxBlockages && isLong(h.blockages[len(h.blockages)-1])
+	all.mayBeMore = len(h.blockages) >= diagnostics.MaxBlockages && isLong(h.blockages[len(h.blockages)-1])
 	others, err := lookUp(ctx, from, missing[:min(len(missing), maxLookUps)])
 	for _, info := range append(locks, others...) {
 		q := queueOf(info, blockages[info.LockID], now)
@@ -126,7 +129,9 @@ func queueOf(info *client.LockInfo, b *pb.Blockage, now time.Time) queue {
 	q, since := queue{LockInfo: info}, now
 	if contenders(info) > 0 {
 		for _, w := range info.WaitersInfo {
-			q.longestWait = max(q.longestWait, now.Sub(w.EnqueuedAt))
+			if !isStandby(info, w) {
+				q.longestWait = max(q.longestWait, now.Sub(w.EnqueuedAt))
+			}
 		}
 		since = now.Add(-q.longestWait)
 		if granted := lastProgress(info); granted.After(since) {
@@ -134,12 +139,14 @@ func queueOf(info *client.LockInfo, b *pb.Blockage, now time.Time) queue {
 		}
 		q.blocked = now.Sub(since)
 	}
-	if b.GetToken() == info.Version && b != nil {
+	// The oldest grant may be another share by now, which has also kept these callers waiting.
+	if b != nil && (b.Token == info.Version || info.AcquiredAt.Before(b.Until.AsTime())) {
 		until := b.Until.AsTime()
 		if contenders(info) > 0 {
 			until = now
 		}
-		q.blocked, q.gaveUp = max(q.blocked, until.Sub(b.Since.AsTime())), b.GaveUp
+		q.blocked = max(q.blocked, min(until.Sub(b.Since.AsTime()), until.Sub(info.AcquiredAt)))
+		q.gaveUp, q.callers = b.GaveUp, b.Callers
 	}
 	return q
 }
@@ -159,8 +166,30 @@ func hasStandbys(info *client.LockInfo) bool {
 
 // contenders counts the waiters that are no standbys.
 func contenders(info *client.LockInfo) int32 {
-	if hasStandbys(info) {
-		return 0
+	if !hasStandbys(info) {
+		return info.WaiterCount
 	}
-	return info.WaiterCount
+	var n int32
+	for _, w := range info.WaitersInfo {
+		if w.NoStandby {
+			n++
+		}
+	}
+	return n
+}
+
+func isStandby(info *client.LockInfo, w *client.WaiterInfo) bool {
+	return hasStandbys(info) && !w.NoStandby
+}
+
+// stuckWaits describes the stuck locks that have waiters now, as the history will once those have given up.
+func (all *queues) stuckWaits(now time.Time) (waits []*pb.Blockage) {
+	for i := range all.worstFirst[:min(len(all.worstFirst), maxLookUps)] {
+		if q := &all.worstFirst[i]; q.isStuck() && contenders(q.LockInfo) > 0 {
+			waits = append(waits, &pb.Blockage{
+				LockId: q.LockID, Token: q.Version, GaveUp: q.gaveUp, Callers: q.callers, Since: timestamppb.New(now.Add(-q.blocked)), Until: timestamppb.New(now),
+			})
+		}
+	}
+	return waits
 }

@@ -27,7 +27,7 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 			stuck++
 		case q.isLong() && hasRoom:
 			f := warning(`The queue of "%s" has %s. The oldest has waited for %s.`, q.LockID, count(q.WaiterCount, "waiter"), Span(q.longestWait.Seconds()))
-			f.Lock, f.Advice = q.LockID, []string{"If that lasts, hold the lock for less time, or split it into several locks."}
+			f.Lock, f.Advice = q.LockID, []string{"If that lasts, hold the lock for less time, or split it into several locks. This warning ends when the queue moves."}
 			found = append(found, f)
 		case q.isLong():
 			long++
@@ -58,7 +58,40 @@ func (q *queue) stuckFinding(now time.Time) Finding {
 	}
 	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo), describeRenewals(q.LockInfo, now)}
 	f.Command, f.Risk = releaseCommand(q.LockID, q.Version), releaseRisk
-	return f
+	if len(q.Holders) > 1 {
+		q.coverShares(&f, now)
+	}
+	if len(q.callers) > 0 {
+		f.Advice = append(f.Advice, "The last callers that gave up: "+shortNames(q.callers)+".")
+	}
+	return f.advise("This warning ends when the lock passes on, or a minute after the last caller has given up.")
+}
+
+// coverShares extends a finding to all holders that may hang. Those that have just come are left alone.
+func (q *queue) coverShares(f *Finding, now time.Time) {
+	var holders, commands []string
+	for _, h := range q.Holders {
+		if now.Sub(h.AcquiredAt) >= longWait && len(commands) < maxClients {
+			holders, commands = append(holders, h.ClientID), append(commands, releaseCommand(q.LockID, h.Version))
+		}
+	}
+	if len(commands) == 0 {
+		return
+	}
+	f.Command = strings.Join(commands, "; ")
+	f.Advice = append(f.Advice, fmt.Sprintf("A caller that needs the whole lock waits for all holders. The command ends %d of %d shares, which are older than %v: those of %s.",
+		len(commands), len(q.Holders), longWait, shortNames(holders)))
+}
+
+// shortNames names each instance once.
+func shortNames(clientIDs []string) string {
+	var names []string
+	for _, id := range clientIDs {
+		if name := diagnostics.ShortName(id); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 func describeHolder(info *client.LockInfo) string {
@@ -67,6 +100,9 @@ func describeHolder(info *client.LockInfo) string {
 		text = "The holder has asked over HTTP, as " + caller
 	} else if process := processOf(info.OwnerID); process != "" {
 		text = "The holder is " + process
+	}
+	if info.Metadata[input.LeadKey] != "" {
+		text += ", which runs a scheduled job or a leader"
 	}
 	own := ownMetadata(info)
 	var pairs []string

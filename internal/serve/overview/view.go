@@ -9,6 +9,7 @@ import (
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/jobrecord"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // View is a cluster at one moment. The page serves it as JSON (docs/guides/monitoring.md).
@@ -96,9 +97,10 @@ type Table struct {
 	// SearchNote says what the search has missed.
 	SearchNote string `json:"search_note,omitempty"`
 
-	records  int32     // of all jobs and groups; a view does not count them as locks
-	listed   int32     // the held locks that the listing has counted; 0 in a search
-	findings []Finding // about all locks and jobs
+	records  int32          // of all jobs and groups; a view does not count them as locks
+	listed   int32          // the held locks that the listing has counted; 0 in a search
+	findings []Finding      // about all locks and jobs
+	stuck    []*pb.Blockage // see stuckWaits
 }
 
 // hugeLag is more entries than any log has.

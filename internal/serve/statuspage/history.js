@@ -59,20 +59,25 @@ function fillEvent(row, event) {
   put($(".time", row), when(event.time));
   put($(".name", row), event.lock ?? "–");
   const token = event.token ? `token ${event.token}` : "";
-  put($(".token", row), event.more ? `and ${number(event.more)} more of its group` : token);
+  put($(".token", row), event.more ? `and ${number(event.more)} more of this holder` : token);
   put($(".holder", row), clientName(event.holder ?? "–"));
   put($(".reason", row), event.reason);
 }
 
-/** @param {LockHistory} history */
-function showHistory(history) {
-  const { contended = [], events = [], notes = [], matching_events = 0 } = history;
+/**
+ * @param {LockHistory} history
+ * @param {string} search that it was read with
+ */
+function showHistory(history, search) {
+  const { contended = [], events = [], notes = [], matching_events = 0, events_note = "" } = history;
   list($("#notes"), "#line", notes, byPlace, put);
   const since = history.since && `since ${when(history.since)}`;
-  put($("#counted"), since ? `${contended.length ? "" : "no wait has ended "}${since}, not counting standbys` : "");
+  const none = search.trim() ? "no contended lock matches " : "no wait has ended ";
+  put($("#counted"), since ? `${contended.length ? "" : none}${since}, not counting standbys` : "");
   $("#contention table").hidden = contended.length === 0;
   list($("#contended"), "#contended-lock", contended, byPlace, (row, lock) => fillContention(row, lock, history));
-  showSection("recent", events.length > 0);
+  showSection("recent", events.length > 0 || events_note !== "");
+  $("#recent table").hidden = events.length === 0;
   list($("#events"), "#event", events, byPlace, fillEvent);
-  put($("#events-shown"), partOf(events.length, matching_events));
+  put($("#events-shown"), `${partOf(events.length, matching_events)} ${events_note}`.trim());
 }

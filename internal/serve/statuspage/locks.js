@@ -15,6 +15,7 @@ async function release(lock) {
   } catch {
     put($("#outcome"), `The member did not answer. "${lock.name}" may or may not be released.`);
   }
+  $("#outcome").scrollIntoView({ block: "center" });
 }
 
 /**
@@ -61,11 +62,21 @@ function fillLock(row, lock) {
   });
   fillMore($(".more-waiters", row), lock, lock.waiters - queue.length);
   put($(".nobody", row), lock.waiters || lock.gave_up ? "" : "nobody waits");
-  put($(".overdue", row), lock.gave_up ? `${number(lock.gave_up)} timed out or gave up` : "");
+  const callers = [...new Set(lock.last_gave_up?.map(clientName))].join(", ");
+  put($(".overdue", row), lock.gave_up ? `${number(lock.gave_up)} timed out or gave up${callers && `, last ${callers}`}` : "");
   const button = $("button", row);
   button.hidden = document.body.dataset.release !== "true";
   button.setAttribute("aria-label", `Release ${lock.name}`);
   button.onclick = () => release(lock);
+}
+
+// A browser looks for the row of a link only while it loads the page, when there are no rows yet.
+let linkedRow = location.hash.startsWith("#lock-") ? location.hash.slice(1) : "";
+
+function showLinkedRow() {
+  const row = document.getElementById(linkedRow);
+  linkedRow = "";
+  if (row) requestAnimationFrame(() => row.scrollIntoView());
 }
 
 /**
@@ -74,6 +85,7 @@ function fillLock(row, lock) {
  */
 function showLocks(table, search) {
   list($("#locks"), "#lock", table.locks, byName, fillLock);
+  if (table.read_at) showLinkedRow();
   const found = table.locks.filter((lock) => !lock.outside_search).length;
   put($("#shown"), table.read_at ? partOf(found, table.matching) || `${number(table.matching)} held` : "");
   put($("#search-note"), table.search_note ?? "");

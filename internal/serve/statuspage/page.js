@@ -45,7 +45,7 @@ function show(view, search) {
   for (const key of counts) put($(`#${key}`), listed.view.counts_hidden ? "–" : number(listed.view[key]));
   showLocks(listed.view, listed.search);
   showJobsAndGroups(listed.view);
-  showHistory({ ...past.history, notes: view.history.notes });
+  showHistory({ ...past.history, notes: view.history.notes }, search);
   const otherSearch = listed.search === search ? "" : ", before your search";
   markOld("table", listed.view === view ? "" : outOfDate(listed.view.read_at) + otherSearch);
   markOld("history", past === view ? "" : outOfDate(past.history.until));

@@ -1,6 +1,22 @@
 // Shows the banner and the members.
 
 /**
+ * copy also selects the command, because a page without HTTPS has no access to the clipboard.
+ * @param {HTMLElement} code
+ * @param {HTMLElement} button
+ */
+async function copy(code, button) {
+  getSelection()?.selectAllChildren(code);
+  try {
+    await navigator.clipboard.writeText(code.textContent ?? "");
+    put(button, "Copied");
+  } catch {
+    put(button, "Selected: copy it with your keyboard");
+  }
+  setTimeout(() => put(button, "Copy"), 3000);
+}
+
+/**
  * @param {HTMLElement} item
  * @param {Finding} finding
  */
@@ -14,6 +30,7 @@ function fillFinding(item, finding) {
   list($(".advice", item), "#line", finding.advice ?? [], byPlace, put);
   $(".command", item).hidden = !finding.command;
   put($("code", item), finding.command ?? "");
+  $(".copy", item).onclick = () => copy($("code", item), $(".copy", item));
   put($(".risk", item), finding.risk ?? "");
 }
 

@@ -66,6 +66,7 @@ interface HeldLock {
   caller?: string;
   stuck?: boolean;
   gave_up?: number;
+  last_gave_up?: string[];
   in_full?: boolean;
   process?: string;
   metadata?: Record<string, string>;
@@ -117,6 +118,7 @@ interface LockHistory {
   contended?: Contention[];
   events?: PastEvent[];
   matching_events?: number;
+  events_note?: string;
   notes?: string[];
 }
 

@@ -23,11 +23,12 @@ func (v *Verdict) judgePlans(a *account) {
 	if isOutside {
 		v.Transition = HealthConditions(a.health).Transition
 	}
-	v.HandsOver = handsOver && a.leader == ""
+	isLed := slices.ContainsFunc(a.members, func(m *client.MemberStatus) bool { return m.Name == a.leader && Serves(m) && !isLeaving(m) })
+	v.HandsOver = handsOver && !isLed
 	for i := range v.Problems {
 		p := &v.Problems[i]
-		lacksLeader := p.Kind == NoLeader || p.Kind == CannotServe && a.leader == ""
+		lacksLeader := p.Kind == NoLeader || p.Kind == CannotServe
 		isExcused := v.Transition != "" && p.Kind != SecondCluster && p.Kind != ArbiterFailure
-		p.Planned = p.Planned || isExcused || handsOver && lacksLeader
+		p.Planned = p.Planned || isExcused || v.HandsOver && lacksLeader
 	}
 }

@@ -182,7 +182,7 @@ func (v *Verdict) addNotes(m *client.MemberStatus, c *client.Conditions) {
 			continue
 		}
 		kind := KindOf(text)
-		isPlanned := kind == Changing && c.PlannedChange != "" || c.Transition != "" && m.Problem != ""
+		isPlanned := kind == Changing && c.PlannedChange != "" || c.Transition == statustext.Leaving || c.Transition != "" && m.Problem != ""
 		v.Notes = append(v.Notes, Note{Kind: kind, Member: m.Name, Text: text, Planned: isPlanned})
 	}
 }

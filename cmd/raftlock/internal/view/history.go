@@ -35,6 +35,9 @@ func PrintHistory(out io.Writer, h overview.History, clock func(*time.Time) stri
 		}
 		rows = append(rows, []string{clock(&e.Time), strings.ReplaceAll(e.Kind, "_", " "), OrDash(e.Lock), OrDash(diagnostics.ShortName(e.Holder)), e.Reason})
 	}
+	if h.EventsNote != "" {
+		rows = append(rows, nil, []string{h.EventsNote})
+	}
 	for _, note := range h.Notes {
 		rows = append(rows, nil, []string{note})
 	}

@@ -1,0 +1,110 @@
+package instance
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/raftlock/raftlock/arbiter/arbitertest"
+	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/pb"
+)
+
+// pageSource reads as the status page does, through the instance's backend.
+type pageSource struct {
+	client.Client
+	backend backend.Backend
+}
+
+func (p pageSource) GetStatus(ctx context.Context, req *client.GetStatusRequest) (*client.ClusterStatus, error) {
+	return p.backend.GetStatus(ctx, req)
+}
+
+func (p pageSource) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	var nobody backend.Caller
+	return p.backend.GetLocks(ctx, nobody, req)
+}
+
+func (p pageSource) GetHistory(ctx context.Context) (*pb.History, error) {
+	return p.backend.GetHistory(ctx)
+}
+
+func viewOf(ctx context.Context, in *Instance) overview.View {
+	return overview.Read(ctx, pageSource{in.Client(), in.Backend()}, "")
+}
+
+// followPage fails on any state but "ok", until the instance has ended.
+func (s *site) followPage(streams *sync.WaitGroup, in *Instance) {
+	ctx, cancel := context.WithCancel(s.tb.Context())
+	streams.Go(func() { <-in.done; cancel() })
+	streams.Go(func() {
+		for v := range overview.Follow(ctx, pageSource{in.Client(), in.Backend()}, "") {
+			if v.State != overview.OK {
+				s.tb.Errorf("%s at %s: %s: %v", in.Name(), time.Now().Format(time.StampMilli), v.Summary, v.Findings)
+			}
+		}
+	})
+}
+
+func TestEveryPageStaysCalmFromItsStartToItsEnd(t *testing.T) {
+	for _, gap := range []time.Duration{0, 3170 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			s, store := newSite(t, "a", "b", "c", "d", "e", "f", "g", "h", "i", "j"), new(arbitertest.Memory)
+			adjust := func(cfg *Config) { cfg.Ephemeral, cfg.Arbiter = true, store }
+			all := []*Instance{s.start("a", adjust), s.start("b", adjust), s.start("c", adjust)}
+			time.Sleep(time.Minute)
+			var streams sync.WaitGroup
+			for _, in := range all {
+				s.followPage(&streams, in)
+			}
+			start := func(host string) {
+				in := s.start(host, adjust)
+				s.followPage(&streams, in)
+				all = append(all, in)
+				<-in.Ready()
+				time.Sleep(gap)
+			}
+			stop := func() {
+				all[0].Leave()
+				s.check(all[0].Close())
+				all = all[1:]
+				time.Sleep(gap)
+			}
+			for _, host := range []string{"d", "e", "f"} {
+				start(host)
+				stop()
+			}
+			stop()
+			stop()
+			time.Sleep(40 * time.Second)
+			for _, host := range []string{"g", "h", "i", "j"} {
+				start(host)
+			}
+			time.Sleep(10 * time.Second)
+			for len(all) > 0 {
+				stop()
+			}
+			streams.Wait()
+		})
+	}
+}
+
+func TestStopThatLastsBecomesAWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := leaderFirst(newSite(t).found("a", "b", "c"))
+		all[2].Leave()
+		if err := all[2].Close(); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []overview.Level{overview.OK, overview.Warning} {
+			time.Sleep(20 * time.Second)
+			if v := viewOf(t.Context(), all[1]); v.State != want || len(v.Findings) == 0 {
+				t.Errorf("%s, want %s: %v", v.State, want, v.Findings)
+			}
+		}
+	})
+}

@@ -119,11 +119,12 @@ var failureReasons = []autopilot.Reason{autopilot.Dead, autopilot.Silent, autopi
 // ownTransition ends if the instance hears no leader: an outage is never planned.
 func (in *Instance) ownTransition(k *knowledge) string {
 	age := time.Since(in.started)
+	isNew := age < seatedFor || !chans.IsClosed(in.ready) && age < statustext.PlannedFor
 	mayFindLeader := in.hasLeader(k) || age < in.reportTimeout() && k.arbiter.Failure() == nil
 	switch {
 	case in.life.Ctx.Err() != nil, k.closing && in.hasLeader(k):
 		return statustext.Leaving
-	case !chans.IsClosed(in.ready) && age < statustext.PlannedFor && mayFindLeader:
+	case isNew && mayFindLeader:
 		return statustext.Joining
 	}
 	return ""

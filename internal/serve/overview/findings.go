@@ -93,9 +93,9 @@ func (v *View) tellPause() {
 }
 
 // isChanging reports whether reads may fail for a moment because of a planned change.
-func (v *View) isChanging() bool {
-	isAsked := func(m Member) bool { return m.Name == v.Member && m.Transition != "" }
-	return v.verdict.Transition != "" || v.verdict.HandsOver || slices.ContainsFunc(v.Members, isAsked)
+func (c *Cluster) isChanging() bool {
+	isAsked := func(m Member) bool { return m.Name == c.Member && m.Transition != "" }
+	return c.verdict.Transition != "" || c.verdict.HandsOver || slices.ContainsFunc(c.Members, isAsked)
 }
 
 func (f Finding) advise(advice string) Finding {
@@ -119,7 +119,7 @@ func (v *View) add(findings ...Finding) {
 // judgeLocks says nothing about the rows of a table that is out of date.
 func (v *View) judgeLocks(outage *arbiterOutage) {
 	// Then another finding says why reads fail.
-	isExplained := outage.strikes(v.Member) && (v.State == Down || outage.mandateLeft == 0) || v.isDownEverywhere() || v.isChanging()
+	isExplained := outage.strikes(v.Member) && (v.State == Down || outage.mandateLeft == 0) || v.isDownEverywhere() || v.isChanging() || v.wasChanging
 	if isExplained && v.History.failure != "" {
 		v.History.Notes = []string{"The history cannot be read now."}
 	}

@@ -68,8 +68,15 @@ func (t Table) orElse(last Table) Table {
 }
 
 func followCluster(ctx context.Context, from Source, out chan<- Cluster) {
-	for send(ctx, out, readCluster(ctx, from)) {
-		pause(ctx, refresh, nil)
+	var changedAt time.Time
+	for ; ; pause(ctx, refresh, nil) {
+		c := readCluster(ctx, from)
+		if c.isChanging() {
+			changedAt = time.Now()
+		}
+		if c.wasChanging = time.Since(changedAt) < readLimit; !send(ctx, out, c) {
+			return
+		}
 	}
 }
 

@@ -51,9 +51,10 @@ type Cluster struct {
 	// Cause is the error behind StatusError.
 	Cause error `json:"-"`
 
-	verdict    verdict.Verdict
-	pauseLeft  time.Duration // see client.HealthStatus
-	takeoverIn time.Duration // see client.Conditions
+	verdict     verdict.Verdict
+	pauseLeft   time.Duration // see client.HealthStatus
+	takeoverIn  time.Duration // see client.Conditions
+	wasChanging bool          // the last listing or history may be from a planned change
 }
 
 // RateLimited reports whether a limit caused StatusError. The cluster may be well.

@@ -11,7 +11,8 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// audience follows the stream of each instance, from its start until it has stopped.
+// audience follows the stream of each instance, through its client, as `raftlock top` does. That
+// needs a ready instance. A test of package instance follows the page from an instance's very start.
 type audience struct {
 	t       *testing.T
 	d       *testcluster.Deployment
@@ -37,8 +38,8 @@ func (a *audience) follow(i *testcluster.Instance) {
 
 func (a *audience) start() {
 	i := a.d.StartEphemeral("")
-	a.follow(i)
 	<-i.Ready()
+	a.follow(i)
 	time.Sleep(3 * time.Second)
 }
 

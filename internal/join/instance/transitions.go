@@ -49,7 +49,8 @@ func (t transitions) after(last, v *protocol.View, now time.Time) transitions {
 		}
 	}
 	step := shownChange(v)
-	if next.about, next.since = cmp.Or(step.About, step.Name), t.since; next.about != t.about {
+	beginsOrEnds := (step.Action == autopilot.None) != (shownChange(last).Action == autopilot.None)
+	if next.about, next.since = cmp.Or(step.About, step.Name), t.since; next.about != t.about || beginsOrEnds {
 		next.since = now
 	}
 	return next
@@ -102,15 +103,10 @@ func (k *knowledge) clientStatus(r *census.Report) *client.MemberStatus {
 func (k *knowledge) plannedChange() string {
 	step, t := shownChange(&k.view), &k.transitions
 	blamesMember := slices.Contains(failureReasons, step.Reason) && k.transitionOf(t.about) == ""
-	switch {
-	case step.Action == autopilot.None, blamesMember:
+	if step.Action == autopilot.None || blamesMember || !isWithin(t.since, statustext.PlannedFor) {
 		return ""
-	case t.about == "": // it waits for any free instance
-		return k.Name
-	case isWithin(t.since, statustext.PlannedFor):
-		return t.about
 	}
-	return ""
+	return cmp.Or(t.about, k.Name) // a wait for any free instance is about no other
 }
 
 // failureReasons are those of steps that a failure may have caused.
@@ -122,6 +118,8 @@ func (in *Instance) ownTransition(k *knowledge) string {
 	isNew := age < seatedFor || !chans.IsClosed(in.ready) && age < statustext.PlannedFor
 	mayFindLeader := in.hasLeader(k) || age < in.reportTimeout() && k.arbiter.Failure() == nil
 	switch {
+	case in.Err() != nil: // such as a broken disk
+		return ""
 	case in.life.Ctx.Err() != nil, k.closing && in.hasLeader(k):
 		return statustext.Leaving
 	case isNew && mayFindLeader:

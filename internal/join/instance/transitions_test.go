@@ -2,6 +2,7 @@ package instance
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/join/autopilot"
+	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/pb"
@@ -107,4 +110,50 @@ func TestStopThatLastsBecomesAWarning(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestFailedInstanceIsNotLeaving(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := newSite(t).found("a", "b", "c")[0]
+		in.life.End(errors.New("the disk is broken"))
+		<-in.done
+		if v := viewOf(t.Context(), in); v.State != overview.Down {
+			t.Errorf("%s: %s: %v", v.State, v.Summary, v.Findings)
+		}
+	})
+}
+
+func TestWaitForAFreeInstanceIsPlannedOnlyForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var k knowledge
+		k.Name = "a"
+		waits := autopilot.Step{Action: autopilot.Wait, Reason: autopilot.NoSuccessor}
+		for i, c := range []struct {
+			step autopilot.Step
+			want string
+		}{{}, {waits, "a"}, {waits, ""}, {}, {waits, "a"}} {
+			v := protocol.View{Next: c.step}
+			k.transitions, k.view = k.transitions.after(&k.view, &v, time.Now()), v
+			time.Sleep(20 * time.Second)
+			if got := k.plannedChange(); got != c.want {
+				t.Errorf("view %d: %q, want %q", i, got, c.want)
+			}
+		}
+	})
+}
+
+func TestOneOrTwoInstancesStayOK(t *testing.T) {
+	for _, hosts := range [][]string{{"a"}, {"a", "b"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s, store := newSite(t, hosts...), new(arbitertest.Memory)
+			var in *Instance
+			for _, host := range hosts {
+				in = s.start(host, func(cfg *Config) { cfg.Ephemeral, cfg.Arbiter = true, store })
+			}
+			time.Sleep(2 * time.Minute)
+			if v := viewOf(t.Context(), in); v.State != overview.OK {
+				t.Errorf("%v: %s: %v", hosts, v.State, v.Findings)
+			}
+		})
+	}
 }

@@ -164,6 +164,9 @@ func visibleHealth(rights *access.Rights, all *client.HealthStatus) *client.Heal
 		Status: all.Status, Message: all.Message, IsRaftLeader: all.IsRaftLeader, RaftLeaderAddress: all.RaftLeaderAddress,
 		RaftTerm: all.RaftTerm, Uptime: all.Uptime, LastHealthCheckAt: all.LastHealthCheckAt, PauseLeft: all.PauseLeft,
 	}
+	if c := all.Conditions; c != nil {
+		part.Conditions = &client.Conditions{Transition: c.Transition, TakeoverIn: c.TakeoverIn}
+	}
 	if seesAll(rights) {
 		part.CurrentActiveLocks, part.CurrentTotalWaiters = all.CurrentActiveLocks, all.CurrentTotalWaiters
 	}

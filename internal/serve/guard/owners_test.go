@@ -64,3 +64,11 @@ func TestHoldersOfASharedLock(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryViewerSeesATransitionButNoOtherCondition(t *testing.T) {
+	all := &client.Conditions{Transition: "leaving", TakeoverIn: 5, TwoClusters: "x", PendingChange: "x", ArbiterFailure: "x", PlannedChange: "x", MandateLeft: 1, Paired: true}
+	got := visibleHealth(nil, &client.HealthStatus{Conditions: all}).Conditions
+	if got == nil || *got != (client.Conditions{Transition: "leaving", TakeoverIn: 5}) {
+		t.Errorf("%+v", got)
+	}
+}

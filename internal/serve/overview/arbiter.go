@@ -73,6 +73,7 @@ func (o *arbiterOutage) finding(level Level) Finding {
 		outlook = "All locks have stopped, and return by themselves when the arbiter is back."
 	}
 	f.Level, f.Text = level, strings.TrimSuffix(f.Text, ".")+". "+outlook
-	f.Advice = []string{"Check the database or other store that keeps the arbiter's record. A restart of instances helps only if their settings are wrong."}
+	f.Advice = []string{"Check the database or other store that keeps the arbiter's record. A restart of instances helps only if their settings are wrong. " +
+		"This warning ends when every member can use the arbiter again."}
 	return f
 }

@@ -133,7 +133,7 @@ func (v *View) judgeLocks(outage *arbiterOutage) {
 		v.add(warning("%s", failure).advise("Recent events are missing, and this check misses deadlocks, and stuck locks whose callers give up. If that lasts, ask another instance."))
 	}
 	for _, d := range v.History.Deadlocks {
-		f := warning("%s", d.Text)
+		f := warning("%s", d.Text).advise("This warning ends when one of these holders releases its lock or stops waiting.") // the text says what to do
 		if i := slices.IndexFunc(v.Locks, func(l Lock) bool { return d.holds(l.Name) }); i >= 0 {
 			f.Lock = v.Locks[i].Name
 		}

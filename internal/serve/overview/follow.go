@@ -110,7 +110,11 @@ func followTable(ctx context.Context, from Source, s search, history func() Hist
 	var stuck []*pb.Blockage
 	for least := minPause; ; {
 		begun := time.Now()
-		table := readTable(ctx, from, s, func() History { return history().with(stuck) })
+		table := readTable(ctx, from, s, func() History {
+			h := history()
+			h.remembered = stuck
+			return h
+		})
 		stuck = stillNews(table.stuck, stuck)
 		rest := min(max(least, restFactor*time.Since(begun)), readLimit)
 		if !send(ctx, out, table) {
@@ -143,14 +147,17 @@ func isOf(lock string) func(*pb.Blockage) bool {
 	return func(b *pb.Blockage) bool { return b.LockId == lock }
 }
 
-// with adds blockages, or replaces older ones.
+// with adds blockages, or replaces older ones. Only the history knows who has given up meanwhile.
 func (h History) with(waits []*pb.Blockage) History {
 	h.blockages = slices.Clone(h.blockages)
 	for _, b := range waits {
 		if i := slices.IndexFunc(h.blockages, isOf(b.LockId)); i < 0 {
 			h.blockages = slices.Insert(h.blockages, 0, b)
-		} else if h.blockages[i].Until.AsTime().Before(b.Until.AsTime()) {
+		} else if old := h.blockages[i]; old.Until.AsTime().Before(b.Until.AsTime()) {
 			h.blockages[i] = b
+			if old.Token == b.Token || old.Until.AsTime().After(b.Since.AsTime()) {
+				h.blockages[i] = &pb.Blockage{LockId: b.LockId, Token: b.Token, Since: b.Since, Until: b.Until, GaveUp: old.GaveUp, Callers: old.Callers}
+			}
 		}
 	}
 	return h

@@ -39,7 +39,9 @@ type History struct {
 	Notes []string `json:"notes,omitempty"`
 
 	blockages []*pb.Blockage // all of them, the longest first
-	failure   string         // the note that says why it cannot be read
+	// remembered are the stuck waits that a stream has just seen. They count only for a lock without waiters.
+	remembered []*pb.Blockage
+	failure    string // the note that says why it cannot be read
 }
 
 // Contention is a pb.Contention.

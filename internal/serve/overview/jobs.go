@@ -50,7 +50,8 @@ func readJobs(ctx context.Context, from Source, s search) (j jobs, _ error) {
 	}
 	j.shown = append(j.shown, pinned...)
 	if unnamed > 0 {
-		j.findings = append(j.findings, warning("Also with a problem: %s.", count(unnamed, "more job")))
+		j.findings = append(j.findings, warning("Also with a problem: %s.", count(unnamed, "more job")).
+			advise("Deal with the jobs above first, and the next ones take their place. This warning ends when all that are left are named."))
 	}
 	return j, err
 }

@@ -64,11 +64,11 @@ func readQueues(ctx context.Context, from Source, history func() History) (all q
 			all.unread = max(1, page.TotalMatching-int32(len(locks)))
 		}
 	}
-	h, now := history(), time.Now()
+	recorded, now := history(), time.Now()
+	h := recorded.with(recorded.remembered)
 	isLong := func(b *pb.Blockage) bool { return b.Until.AsTime().Sub(b.Since.AsTime()) >= longWait }
-	blockages, missing := map[string]*pb.Blockage{}, []string(nil)
+	var missing []string
 	for _, b := range h.blockages {
-		blockages[b.LockId] = b
 		_, isListed := slices.BinarySearchFunc(locks, b.LockId, func(info *client.LockInfo, id string) int { return cmp.Compare(info.LockID, id) })
 		if isLong(b) && !isListed {
 			missing = append(missing, b.LockId)
@@ -77,13 +77,26 @@ func readQueues(ctx context.Context, from Source, history func() History) (all q
 	all.unreadStuck = int32(max(0, len(missing)-maxLookUps))
 	all.mayBeMore = len(h.blockages) >= diagnostics.MaxBlockages && isLong(h.blockages[len(h.blockages)-1])
 	others, err := lookUp(ctx, from, missing[:min(len(missing), maxLookUps)])
+	ofIdle, ofContested := byLock(h.blockages), byLock(recorded.blockages)
 	for _, info := range append(locks, others...) {
-		q := queueOf(info, blockages[info.LockID], now)
+		b := ofContested[info.LockID]
+		if contenders(info) == 0 {
+			b = ofIdle[info.LockID]
+		}
+		q := queueOf(info, b, now)
 		q.deadlocked = len(h.DeadlocksOf(info.LockID)) > 0
 		all.worstFirst = append(all.worstFirst, q)
 	}
 	slices.SortStableFunc(all.worstFirst, func(a, b queue) int { return compareQueues(&b, &a) })
 	return all, err
+}
+
+func byLock(blockages []*pb.Blockage) map[string]*pb.Blockage {
+	found := map[string]*pb.Blockage{}
+	for _, b := range blockages {
+		found[b.LockId] = b
+	}
+	return found
 }
 
 func compareQueues(a, b *queue) int {
@@ -153,12 +166,13 @@ func queueOf(info *client.LockInfo, b *pb.Blockage, now time.Time) queue {
 
 // lastProgress is the last grant that a waiter could have got. Readers that pass do not help a writer.
 func lastProgress(info *client.LockInfo) time.Time {
-	needsAll := func(w *client.WaiterInfo) bool { return w.Weight == w.Limit }
 	if len(info.Holders) == 0 || slices.ContainsFunc(info.WaitersInfo, needsAll) {
 		return info.AcquiredAt
 	}
 	return info.Holders[len(info.Holders)-1].AcquiredAt
 }
+
+func needsAll(w *client.WaiterInfo) bool { return w.Weight == w.Limit }
 
 func hasStandbys(info *client.LockInfo) bool {
 	return info.Metadata[input.LeadKey] != "" || grouprecord.IsRecord(info)

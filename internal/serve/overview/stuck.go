@@ -33,16 +33,18 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 			long++
 		}
 	}
+	const moreAdvice = "Deal with the locks above first, and the next ones take their place. This warning ends when all that are left are named."
 	if stuck > 0 && all.mayBeMore {
-		found = append(found, warning("Also stuck: at least %s.", count(stuck, "more lock")))
+		found = append(found, warning("Also stuck: at least %s.", count(stuck, "more lock")).advise(moreAdvice))
 	} else if stuck > 0 {
-		found = append(found, warning("Also stuck: %s.", count(stuck, "more lock")))
+		found = append(found, warning("Also stuck: %s.", count(stuck, "more lock")).advise(moreAdvice))
 	}
 	if long > 0 {
-		found = append(found, warning("Also with a long queue: %s.", count(long, "more lock")))
+		found = append(found, warning("Also with a long queue: %s.", count(long, "more lock")).advise(moreAdvice))
 	}
 	if all.unread > 0 {
-		found = append(found, warning("So many locks have waiters that this check leaves out %s.", count(all.unread, "queue")))
+		found = append(found, warning("So many locks have waiters that this check leaves out %s.", count(all.unread, "queue")).
+			advise("A stuck lock may be among them: search for it by name. This warning ends when fewer locks have waiters."))
 	}
 	return found
 }
@@ -58,7 +60,8 @@ func (q *queue) stuckFinding(now time.Time) Finding {
 	}
 	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo), describeRenewals(q.LockInfo, now)}
 	f.Command, f.Risk = releaseCommand(q.LockID, q.Version), releaseRisk
-	if len(q.Holders) > 1 {
+	needsOnlyPermits := len(q.WaitersInfo) > 0 && !slices.ContainsFunc(q.WaitersInfo, needsAll)
+	if len(q.Holders) > 1 && !needsOnlyPermits {
 		q.coverShares(&f, now)
 	}
 	if len(q.callers) > 0 {

@@ -10,7 +10,6 @@ import (
 func (d *Deployment) DelayDisk(i *Instance, delay, jitter time.Duration) {
 	d.tb.Helper()
 	d.requireRunning(i)
-	d.beforeFault()
 	i.disk.faults.slow(max(0, delay), max(0, jitter))
 }
 

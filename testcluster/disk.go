@@ -222,7 +222,7 @@ func (c *Cluster) LoseDisk(i int) {
 // DelayDisk makes each write to member i's disk take delay, plus a random time up to jitter, until
 // MendDisk is called. Zero values remove the delay.
 func (c *Cluster) DelayDisk(i int, delay, jitter time.Duration) {
-	if !c.beforeFault("DelayDisk") {
+	if !c.isAlive("DelayDisk") {
 		return
 	}
 	c.members.list()[i].faults.slow(max(0, delay), max(0, jitter))

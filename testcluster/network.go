@@ -13,7 +13,11 @@ const Everyone = -1
 // Cut drops all messages in one direction between two members until Mend or Heal is called. The
 // other direction keeps working on existing connections, but neither member can open a new
 // connection to the other.
-func (c *Cluster) Cut(from, to int) { c.links("Cut", from, to, c.network.Cut) }
+func (c *Cluster) Cut(from, to int) {
+	if c.beforeFault("Cut") {
+		c.links("Cut", from, to, c.network.Cut)
+	}
+}
 
 // Mend undoes Cut, Delay, Drop, Duplicate and Reorder for one direction of a link.
 func (c *Cluster) Mend(from, to int) {
@@ -35,20 +39,26 @@ func (c *Cluster) Delay(from, to int, delay, jitter time.Duration) {
 // messages, and the members reconnect. To drop messages silently, use Cut. A probability of zero
 // removes the fault.
 func (c *Cluster) Drop(from, to int, p float64) {
-	c.weather("Drop", from, to, func(w *memnet.Weather) { w.Drop = p })
+	if c.beforeFault("Drop") {
+		c.weather("Drop", from, to, func(w *memnet.Weather) { w.Drop = p })
+	}
 }
 
 // Duplicate causes duplicate messages in one direction of a link until Mend or Heal is called. With
 // probability p, a message is delivered but its sender sees a broken connection, so anything that
 // it resends arrives twice. A probability of zero removes the fault.
 func (c *Cluster) Duplicate(from, to int, p float64) {
-	c.weather("Duplicate", from, to, func(w *memnet.Weather) { w.Duplicate = p })
+	if c.beforeFault("Duplicate") {
+		c.weather("Duplicate", from, to, func(w *memnet.Weather) { w.Duplicate = p })
+	}
 }
 
 // Reorder is like Duplicate, but also delays the messages in flight by up to late, so that messages
 // on the next connection overtake them. A probability of zero removes the fault.
 func (c *Cluster) Reorder(from, to int, p float64, late time.Duration) {
-	c.weather("Reorder", from, to, func(w *memnet.Weather) { w.Reorder, w.Late = p, max(0, late) })
+	if c.beforeFault("Reorder") {
+		c.weather("Reorder", from, to, func(w *memnet.Weather) { w.Reorder, w.Late = p, max(0, late) })
+	}
 }
 
 func (c *Cluster) weather(method string, from, to int, change func(*memnet.Weather)) {
@@ -61,7 +71,7 @@ func (c *Cluster) weather(method string, from, to int, change func(*memnet.Weath
 
 // links does something to the links that a fault names.
 func (c *Cluster) links(method string, from, to int, do func(a, b string)) {
-	if !c.beforeFault(method) {
+	if !c.isAlive(method) {
 		return
 	}
 	for i, a := range c.members.list() {

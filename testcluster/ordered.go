@@ -20,7 +20,7 @@ func awaitOrderedAt(node *raftlock.Node) {
 	}
 }
 
-// beforeFault is isAlive for a fault of the members.
+// beforeFault is isAlive for a fault of the members that can lose a release. A delay cannot.
 func (c *Cluster) beforeFault(method string) bool {
 	c.tb.Helper()
 	if !c.isAlive(method) {

@@ -124,6 +124,13 @@ func TestArbiterAloneMakesOneClusterWithTLS(t *testing.T) {
 		}
 	}
 
+	one, err := all[0].Client().GetLockInfo(t.Context(), &client.GetLockInfoRequest{LockID: "one"})
+	if err == nil { // the last voter would keep its directory for it
+		_, err = all[0].Client().Release(t.Context(), &client.ReleaseRequest{LockID: "one", ClientID: one.OwnerID, Version: one.Version})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	for left := len(all); left >= 0; left-- {
 		if dirs, err := filepath.Glob(filepath.Join(place, "v2-*")); err != nil || len(dirs) != left {
 			t.Fatalf("%d instances have the directories %v: %v", left, dirs, err)

@@ -99,6 +99,6 @@ func TestHandOverAfterALongWaitNeedsNoRead(t *testing.T) {
 			return took
 		}
 		short := handOver(50 * time.Millisecond)
-		within(t, "the hand-over", handOver(20*time.Second), 0, short+hop)
+		within(t, "the hand-over", handOver(17*time.Second), 0, short+hop) // between two renewals of the first holder
 	})
 }

@@ -1,9 +1,9 @@
 package logstate
 
 import (
-	"math"
 	"bytes"
 	"fmt"
+	"math"
 
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/command"

@@ -50,8 +50,12 @@ func (s *Stored) Now() command.Time {
 // Beyond is Copy.Beyond for all of it, with the TTLs that were left at Now. With an error, some records are missing.
 // It leaves out the leftovers in the rows.
 func (s *Stored) Beyond(term, index uint64) ([]fsm.Record, error) {
-	all, err := s.own.Beyond(term, index)
-	var inRows []fsm.Record
+	own, inRows, err := s.unexpired(term, index)
+	return append(own, withoutSuperseded(inRows)...), err
+}
+
+func (s *Stored) unexpired(term, index uint64) (own, inRows []fsm.Record, err error) {
+	own, err = s.own.Beyond(term, index)
 	for _, row := range s.rows {
 		records, failed := row.Work.Beyond(term, index)
 		err = errors.Join(err, failed)
@@ -64,7 +68,7 @@ func (s *Stored) Beyond(term, index uint64) ([]fsm.Record, error) {
 			}
 		}
 	}
-	return append(all, withoutSuperseded(inRows)...), errors.Join(err, s.damage)
+	return own, inRows, errors.Join(err, s.damage)
 }
 
 // Remaining names all records, if the arbiter has had them all after a log's end. Any other record in that log has been
@@ -77,12 +81,12 @@ func (s *Stored) Remaining(term, index uint64) map[string]bool {
 	if !s.IsOwn || s.own.LeftOut > 0 || !complete.isAfter(Entry{term, index}) {
 		return nil
 	}
-	records, err := s.Beyond(0, 0)
+	own, inRows, err := s.unexpired(0, 0) // a log may have released the record that supersedes another
 	if err != nil {
 		return nil
 	}
 	locks := map[string]bool{}
-	for _, r := range records {
+	for _, r := range append(own, inRows...) {
 		locks[r.Lock] = true
 	}
 	return locks

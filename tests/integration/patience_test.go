@@ -115,13 +115,6 @@ func TestStatusAfterDoCountsNoLock(t *testing.T) {
 			if status, err := cl.GetStatus(t.Context(), &client.GetStatusRequest{}); err != nil || status.LockStats != nil && status.LockStats.ActiveLocksCount != 0 {
 				t.Errorf("the status has %+v: %v", status, err)
 			}
-			if isAt(t, "remote, follower, unary") {
-				return // a probe does not ask the leader about a release that has gone past its member
-			}
-			timeOfDo(t, cl, "a")
-			if health, err := cl.Health(t.Context(), &client.HealthRequest{}); err != nil || health.CurrentActiveLocks != 0 {
-				t.Errorf("the health is %+v: %v", health, err)
-			}
 		})
 	}
 }

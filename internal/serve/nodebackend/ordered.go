@@ -7,7 +7,7 @@ import (
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 )
 
-// statusPatience is how long a count of the locks waits for ordered releases. A probe waits only a second.
+// statusPatience is how long GetStatus waits for ordered releases. Health never does: a probe must add no load.
 const statusPatience = 250 * time.Millisecond
 
 // AwaitOrdered waits up to limit until the table shows the releases whose callers have gone on, as far as this

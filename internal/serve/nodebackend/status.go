@@ -18,8 +18,8 @@ import (
 )
 
 // What a member knows of itself: Health, GetStatus, GetBackoffAdvice. Only
-// GetStatus with IncludeMembers, and advice for a held lock, ask other members. The counts
-// of locks may first wait a moment for the leader: see ordered.go.
+// GetStatus with IncludeMembers, and advice for a held lock, ask other members. GetStatus
+// may first wait a moment for the leader: see ordered.go.
 
 // GetBackoffAdvice advises by this member's own table, which may be a moment behind the leader's.
 // So may its cluster time, and the advice must not outlast the grant. So it asks a leader what is left.
@@ -90,7 +90,6 @@ func (c *Backend) Health(ctx context.Context, req *client.HealthRequest) (*clien
 	if req == nil {
 		return nil, ErrorOf(op, failure.NilRequest, nil)
 	}
-	c.AwaitOrdered(ctx, statusPatience)
 	var health *client.HealthStatus
 	if why := c.member.loop.WhyNotRunning(); why != "" && !c.isClosed() {
 		health = c.member.notStarted(why)

@@ -270,7 +270,12 @@ func checkOnlyNamed(t *testing.T, s *shop) {
 	s.wantRows("raftlock_fences WHERE token = 1", 1)
 	must(t, s.OnlyNamed().And("b").Tx(held, "a", 1, nothing))
 	s.wantRows("raftlock_fences WHERE token = 1", 2)
+	wideError := "OnlyNamed"
+	if s.hasFixedSnapshot() { // Check stores no token then, and refuses one that is missing without a wait
+		must(t, s.OnlyNamed().And("b").Tx(held, "a", 2, nothing))
+		wideError = "store the new token first"
+	}
 	must(t, open(s.OnlyNamed(), "a", 2, time.Minute))
 	must(t, open(s.OnlyNamed(), "b", 2, time.Minute))
-	wantText(t, open(s.DB, "c", 2, 100*time.Millisecond), "OnlyNamed")
+	wantText(t, open(s.DB, "c", 2, 100*time.Millisecond), wideError)
 }

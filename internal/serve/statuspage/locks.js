@@ -63,7 +63,8 @@ function fillLock(row, lock) {
   fillMore($(".more-waiters", row), lock, lock.waiters - queue.length);
   put($(".nobody", row), lock.waiters || lock.gave_up ? "" : "nobody waits");
   const callers = [...new Set(lock.last_gave_up?.map(clientName))].join(", ");
-  put($(".overdue", row), lock.gave_up ? `${number(lock.gave_up)} timed out or gave up${callers && `, last ${callers}`}` : "");
+  const lastCallers = callers && `, last ${callers}`;
+  put($(".overdue", row), lock.gave_up ? `${number(lock.gave_up)} timed out or gave up${lastCallers}` : "");
   const button = $("button", row);
   button.hidden = document.body.dataset.release !== "true";
   button.setAttribute("aria-label", `Release ${lock.name}`);

@@ -155,7 +155,7 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 		Name: cfg.Name, Life: n.life, Loop: n.loop, Limits: (*replica.Limits)(&n.cfg.Limits),
 		Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Leader: n.peers.Leader, Watchers: n.watchers,
 		AskPeer: n.peers.AskForReport, Suspects: n.peers.Suspects, Warnings: cfg.Warnings, Recorder: n.recorder,
-		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Conditions: hooks.Conditions, Leases: hooks.Leases, PassOn: hooks.PassOn,
+		ElectionTimeout: network.ElectionTimeout, Monitor: n.monitor, Standing: hooks.Standing, Leases: hooks.Leases, PassOn: hooks.PassOn,
 	})
 	if hooks.Opened != nil {
 		hooks.Opened(nodehooks.Parts{Loop: n.loop, Identity: bootstrap.Identity, NewBackend: n.local.NewBackend})

@@ -78,7 +78,7 @@ func TestLogOfACleanRollout(t *testing.T) {
 			s.check(old.Close())
 			time.Sleep(3 * time.Second)
 			for _, in := range all {
-				if warnings := in.warnings(); len(warnings) > 0 {
+				if _, warnings := in.standing(); len(warnings) > 0 {
 					t.Errorf("the page warns of %q", warnings)
 				}
 			}

@@ -157,3 +157,29 @@ func TestOneOrTwoInstancesStayOK(t *testing.T) {
 		})
 	}
 }
+
+// A report takes a while, and the leader's view may change meanwhile.
+func TestWarningOfAChangeComesWithItsConditions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, store := newSite(t, "a", "b", "c", "d", "e"), new(arbitertest.Memory)
+		adjust := func(cfg *Config) {
+			cfg.Ephemeral, cfg.Arbiter = true, store
+			cfg.Node.Warnings = func() []string { time.Sleep(900 * time.Millisecond); return nil }
+		}
+		all := []*Instance{s.start("a", adjust), s.start("b", adjust), s.start("c", adjust)}
+		time.Sleep(time.Minute)
+		all = leaderFirst(all)
+		var streams sync.WaitGroup
+		s.followPage(&streams, all[0])
+		for i, host := range []string{"d", "e"} {
+			all[1+i].Leave()
+			time.Sleep(2 * time.Second) // the leader waits for a successor, and says so
+			<-s.start(host, adjust).Ready()
+			s.check(all[1+i].Close())
+			time.Sleep(3 * time.Second)
+		}
+		all[0].Leave()
+		s.check(all[0].Close())
+		streams.Wait()
+	})
+}

@@ -41,8 +41,8 @@ type Config struct {
 	AskPeer func(ctx context.Context, name string) ([]byte, error)
 	// Warnings is raftlock.Config.Warnings. It may be nil.
 	Warnings func() []string
-	// Conditions is nil for a fixed member.
-	Conditions func() client.Conditions
+	// Standing is nodehooks.Hooks.Standing. It is nil for a fixed member.
+	Standing func() (client.Conditions, []string)
 	// Suspects returns a warning about clients that should perhaps be members, or "". It may be nil.
 	Suspects func() string
 	// PassOn takes over a withdrawal that the member's end has cut short. It must not block, and may be nil.

@@ -79,11 +79,12 @@ func (m *Member) report() report {
 	if slow {
 		own.Warnings = append(own.Warnings, fmt.Sprintf("the disk is slow: a write takes %v", disk.Round(time.Millisecond)))
 	}
+	if m.cfg.Standing != nil {
+		found, notes := m.cfg.Standing()
+		own.Conditions, own.Warnings = new(conditions(found)), append(own.Warnings, notes...)
+	}
 	if m.cfg.Warnings != nil {
 		own.Warnings = append(own.Warnings, m.cfg.Warnings()...)
-	}
-	if m.cfg.Conditions != nil {
-		own.Conditions = new(conditions(m.cfg.Conditions()))
 	}
 	own.Warnings = append(own.Warnings, m.suspects()...)
 	own.Disk, own.Version = disk, buildinfo.Version()

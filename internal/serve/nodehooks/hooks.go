@@ -22,8 +22,8 @@ type Hooks struct {
 	JoinOnly bool
 	// AddressOf returns where a member is now, or "" if the instance does not know. It must not block.
 	AddressOf func(name string) string
-	// Conditions are the instance's part of the node's status.
-	Conditions func() client.Conditions
+	// Standing returns the instance's part of the node's status: its conditions and its warnings, of one moment.
+	Standing func() (client.Conditions, []string)
 	// PassOn is nodebackend.Config.PassOn. The next node may grant a request that it finds in this one's log.
 	PassOn func(caller context.Context, key withdrawal.Key, asker uint64)
 

@@ -27,46 +27,56 @@ import (
 // GreetLimit. The error is around ErrDiskLost when the peer says so. With an error
 // comes the answer of a peer that refuses, if there is one.
 func (p *Peers) greet(ctx context.Context, name string, why startup.Purpose) (Stream, startup.Hello, error) {
-	return p.greetWith(ctx, name, why, nil)
-}
-
-// greetWith is greet with a value for Hello.Diagnostics.
-func (p *Peers) greetWith(ctx context.Context, name string, why startup.Purpose, diagnostics []byte) (Stream, startup.Hello, error) {
 	ctx, cancel := p.life.Clock.WithTimeout(ctx, runqueue.Stretch(startup.GreetLimit))
 	defer cancel()
 	addr, err := p.Address(name)
 	if err != nil {
 		return nil, startup.Hello{}, err
 	}
+	stream, err := p.dial(ctx, name, addr)
+	if err != nil {
+		return nil, startup.Hello{}, err
+	}
+	mine := p.bootstrap.Hello(name, why)
+	answer, err := p.shakeHands(ctx, stream, name, &mine)
+	if err != nil {
+		return nil, answer, err
+	}
+	return stream, answer, nil
+}
+
+// dial opens a stream to a member, and checks its certificate.
+func (p *Peers) dial(ctx context.Context, name, addr string) (Stream, error) {
 	if p.cfg.Dial == nil {
-		return nil, startup.Hello{}, fmt.Errorf("dial %s: this member was opened without a Transport", name)
+		return nil, fmt.Errorf("dial %s: this member was opened without a Transport", name)
 	}
 	stream, err := p.cfg.Dial(ctx, addr)
 	if err != nil {
-		return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+		return nil, fmt.Errorf("dial %s: %w", name, err)
 	}
 	if err := GuardOf(stream).SpeaksFor(name, addr); err != nil {
 		_ = stream.Close() // the certificate is the error that matters
-		return nil, startup.Hello{}, fmt.Errorf("dial %s: %w", name, err)
+		return nil, fmt.Errorf("dial %s: %w", name, err)
 	}
-	mine := p.bootstrap.Hello(name, why)
+	return stream, nil
+}
+
+// shakeHands exchanges hellos, and checks the answer. After an error, the stream is closed.
+func (p *Peers) shakeHands(ctx context.Context, stream Stream, name string, mine *startup.Hello) (startup.Hello, error) {
 	mine.Addresses = p.addresses() // the peer may not know who belongs to the cluster, nor this member
-	mine.WantsReport, mine.Diagnostics = why == startup.AsksForReport && diagnostics == nil, diagnostics
-	answer, err := exchange(ctx, stream, &mine)
+	answer, err := exchange(ctx, stream, mine)
 	if err == nil {
 		err = mine.CheckAnswer(&answer, name)
 	}
-	if p.judgesByOldMembers(&mine, err) {
+	if p.judgesByOldMembers(mine, err) {
 		err = errNotStarted
-	}
-	if err == nil {
-		p.learn(&answer)
 	}
 	if err != nil {
 		_ = stream.Close() // the handshake's error is the one that matters
-		return nil, answer, fmt.Errorf("handshake with %s: %w", name, err)
+		return answer, fmt.Errorf("handshake with %s: %w", name, err)
 	}
-	return stream, answer, nil
+	p.learn(&answer)
+	return answer, nil
 }
 
 // exchange says hello and takes the answer.
@@ -243,6 +253,7 @@ const maxLine = 1000
 
 // welcome takes a peer's hello and answers it. The error is that of the
 // refusal, also when the peer has been told. The hello comes with that error, and with no other.
+// A peer that has only asked may ask again, within HandshakeTimeout of the last answer.
 func (p *Peers) welcome(stream Stream) (startup.Hello, error) {
 	timer := p.life.Clock.AfterFunc(runqueue.Stretch(startup.HandshakeTimeout), func() { _ = stream.Close() })
 	defer timer.Stop()
@@ -250,16 +261,28 @@ func (p *Peers) welcome(stream Stream) (startup.Hello, error) {
 	if err != nil {
 		return startup.Hello{}, p.missHello(err, !timer.Stop())
 	}
-	theirs, err := p.hellos.decode(stream, b)
-	if errors.Is(err, errUnread) {
-		return startup.Hello{}, p.missHello(err, !timer.Stop())
+	for {
+		theirs, err := p.hellos.decode(stream, b)
+		switch {
+		case errors.Is(err, errUnread):
+			return startup.Hello{}, p.missHello(err, !timer.Stop())
+		case err != nil:
+			return startup.Hello{}, err
+		case theirs.Client != nil:
+			return startup.Hello{}, p.answerClient(stream, &theirs)
+		}
+		if theirs, err = p.answerMember(stream, theirs); err != nil || theirs.CarriesData() {
+			return theirs, err
+		}
+		timer.Reset(runqueue.Stretch(startup.HandshakeTimeout))
+		if b, err = stream.Recv(); err != nil { // the peer has read the answer, and has gone
+			return theirs, nil
+		}
 	}
-	if err != nil {
-		return startup.Hello{}, err
-	}
-	if theirs.Client != nil {
-		return startup.Hello{}, p.answerClient(stream, &theirs)
-	}
+}
+
+// answerMember accepts or refuses one hello. It returns what welcome does.
+func (p *Peers) answerMember(stream Stream, theirs startup.Hello) (startup.Hello, error) {
 	// First: the place has the address that the certificate must fit.
 	answer, refused := startup.Hello{}, p.lookForPlace(&theirs)
 	if refused == nil {
@@ -284,7 +307,8 @@ func (p *Peers) welcome(stream Stream) (startup.Hello, error) {
 		p.bootstrap.NoteHello(&theirs) // before the answer, on which the peer may end
 	}
 	answer = answer.For(&theirs)
-	if b, err = answer.Encode(); err != nil {
+	b, err := answer.Encode()
+	if err != nil {
 		return startup.Hello{}, fmt.Errorf("encode hello: %w", err)
 	}
 	if err := stream.Send(b); err != nil && refused == nil { // the peer warns if it wanted the answer
@@ -294,9 +318,6 @@ func (p *Peers) welcome(stream Stream) (startup.Hello, error) {
 	if refused != nil {
 		_, _ = stream.Recv() // until the peer has read the answer and goes
 		return theirs, fmt.Errorf("handshake with %q: %w", theirs.Name, refused)
-	}
-	if !theirs.CarriesData() {
-		_, _ = stream.Recv() // likewise
 	}
 	return theirs, nil
 }

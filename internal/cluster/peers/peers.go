@@ -62,6 +62,7 @@ type Peers struct {
 	missing   missing
 	suspects  suspects
 	hellos    helloTurns
+	idle      idleStreams
 	admitting atomic.Int32 // admissions that go on
 	looking   atomic.Bool  // a hello waits in lookForPlace
 
@@ -82,6 +83,7 @@ func New(cfg Config) *Peers {
 		logLimit: logLimiter{clock: cfg.Life.Clock}, strangerLogLimit: logLimiter{clock: cfg.Life.Clock},
 		askLogLimit: logLimiter{clock: cfg.Life.Clock}, certificateLogLimit: logLimiter{clock: cfg.Life.Clock},
 		clients: map[uint64]string{}, hellos: newHelloTurns(), readmissions: readmissions{last: map[string]time.Time{}},
+		idle: idleStreams{byRoute: map[route]*idleStream{}},
 	}
 	p.directory.Store(&directory{roster: &membership.Roster{}})
 	return p

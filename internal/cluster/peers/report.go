@@ -13,21 +13,19 @@ import (
 
 // AskForReport asks a member how it is. The error is a short text for people.
 func (p *Peers) AskForReport(ctx context.Context, name string) ([]byte, error) {
-	stream, answer, err := p.greet(ctx, name, startup.AsksForReport)
+	answer, err := p.question(ctx, name, nil)
 	if err != nil {
 		return nil, errors.New(plainly(err))
 	}
-	_ = stream.Close() // the report is here
 	return answer.Report, nil
 }
 
 // SendDiagnostics returns what Config.Diagnose returns at another member.
 func (p *Peers) SendDiagnostics(ctx context.Context, name string, request []byte) ([]byte, error) {
-	stream, answer, err := p.greetWith(ctx, name, startup.AsksForReport, request)
+	answer, err := p.question(ctx, name, request)
 	if err != nil {
 		return nil, err
 	}
-	_ = stream.Close() // the answer is here
 	return answer.Diagnostics, nil
 }
 

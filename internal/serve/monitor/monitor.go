@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// interval is the pause between two rounds. Each message costs a connection, so a round batches them.
+	// interval is the pause between two rounds. Each message costs a handshake, so a round batches them.
 	interval = 500 * time.Millisecond
 	// peerLimit is how long a member may take to answer.
 	peerLimit = time.Second

@@ -21,7 +21,7 @@ import (
 const (
 	// reportLimit is how long a member may take for its report.
 	reportLimit = time.Second
-	// SurveyLife is how long the reports are used again. Each costs a connection, so
+	// SurveyLife is how long the reports are used again. Each costs a handshake, so
 	// callers must not decide how often members are asked.
 	SurveyLife = 400 * time.Millisecond
 )

@@ -44,6 +44,27 @@ func TestViewReadsNoMoreForLocksThatNobodyWaitsFor(t *testing.T) {
 	})
 }
 
+func TestViewerOfManyQueuesListsThemLessOften(t *testing.T) {
+	inScene(t, func(s scene) {
+		const queues, seconds = 1500, 6
+		for i := range queues {
+			s.hold(fmt.Sprint("device-", i), "fleet", time.Hour, 1)
+		}
+		from, views := &metered{Source: s.Node(s.viewer).Client()}, 0
+		ctx, cancel := context.WithTimeout(s.Context(), seconds*time.Second)
+		defer cancel()
+		for range overview.Follow(ctx, from, "") {
+			views++
+		}
+		if listings := from.locks.Load() / queues; listings < 3 || listings > 5 {
+			s.Errorf("%d listings of all queues in %d s", listings, seconds)
+		}
+		if views < 2*seconds {
+			s.Errorf("%d views in %d s: the members are read too rarely", views, seconds)
+		}
+	})
+}
+
 func BenchmarkView(b *testing.B) {
 	for _, held := range []int{0, 100, 3000, 100_000} {
 		b.Run(fmt.Sprint(held, " held"), func(b *testing.B) {

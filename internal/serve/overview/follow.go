@@ -23,6 +23,9 @@ const (
 	// restFactor makes a viewer rest this many times as long as its last listing took,
 	// so that a huge table does not keep a processor busy.
 	restFactor = 4
+	// restPerLock limits a viewer's share of the members' work, also while they have time to spare. A listing has
+	// all queues and all records of jobs, so thousands of those make it rare.
+	restPerLock = time.Millisecond
 )
 
 // Follow yields a view about twice a second, and at once for the first lock that is granted or
@@ -109,14 +112,14 @@ func followTable(ctx context.Context, from Source, s search, history func() Hist
 	defer changes.stop()
 	var stuck []*pb.Blockage
 	for least := minPause; ; {
-		begun := time.Now()
-		table := readTable(ctx, from, s, func() History {
+		begun, counted := time.Now(), &lockCounter{Source: from}
+		table := readTable(ctx, counted, s, func() History {
 			h := history()
 			h.remembered = stuck
 			return h
 		})
 		stuck = stillNews(table.stuck, stuck)
-		rest := min(max(least, restFactor*time.Since(begun)), readLimit)
+		rest := min(max(least, restFactor*time.Since(begun), restPerLock*time.Duration(counted.listed.Load())), readLimit)
 		if !send(ctx, out, table) {
 			return
 		}
@@ -130,6 +133,20 @@ func followTable(ctx context.Context, from Source, s search, history func() Hist
 			least = busyPause
 		}
 	}
+}
+
+// lockCounter counts the locks in the listings of a Source.
+type lockCounter struct {
+	Source
+	listed atomic.Int64
+}
+
+func (c *lockCounter) GetLocks(ctx context.Context, req *client.GetLocksRequest) (*client.GetLocksResult, error) {
+	page, err := c.Source.GetLocks(ctx, req)
+	if err == nil {
+		c.listed.Add(int64(len(page.Locks)))
+	}
+	return page, err
 }
 
 // stillNews adds to the waits of this listing those earlier ones whose end the history may not have yet.

@@ -35,6 +35,7 @@ func (s *store) describe() arbiter.Description {
 		d.Invalid = fmt.Errorf("s3arbiter: %w", err)
 		return d
 	}
+	s.atTigris.Store(isTigrisHost(address.Hostname()))
 	d.Location = hash(address.Host, address.Path)
 	d.Route = func(context.Context) (client, server string) { return "", address.Hostname() }
 	return d

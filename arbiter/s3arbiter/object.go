@@ -11,7 +11,9 @@ import (
 	"io"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/raftlock/raftlock/arbiter"
 )
@@ -34,9 +36,13 @@ func (s *store) get(ctx context.Context, key string) (o object, _ error) {
 	err := patiently(ctx, func(ctx context.Context) error {
 		out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: &key})
 		if err != nil {
+			s.noteServer(headerOf(err, "Server"))
 			return err
 		}
 		defer out.Body.Close()
+		if answer, ok := awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response); ok {
+			s.noteServer(answer.Header.Get("Server"))
+		}
 		o = object{etag: aws.ToString(out.ETag), versionID: aws.ToString(out.VersionId), predecessor: out.Metadata[predecessorKey]}
 		o.content, err = io.ReadAll(io.LimitReader(out.Body, arbiter.MaxRecordBytes+1))
 		return err

@@ -25,7 +25,8 @@ import (
 //
 // The store checks that the server refuses a write whose If-Match or If-None-Match does not hold, at its
 // first use and then every ten minutes. For that it writes a second object, whose key ends in ".check". While the
-// check fails, so does each method, and no lock is granted on the strength of that server.
+// check fails, so does each method, and no lock is granted on the strength of that server. At Tigris, it asks
+// for the bucket's location just as often, and fails likewise unless the bucket is single-region or multi-region.
 //
 // At each start of a member, the store also sends up to three requests without credentials. If anybody may write
 // the bucket, each method fails, unless the server also takes a made-up key, as development servers do.
@@ -47,10 +48,12 @@ type store struct {
 	description arbiter.Description
 	versions    versionCleaner
 
-	checking chan struct{}               // is full while a call checks the server
-	progress checkProgress               // belongs to that call
-	checked  atomic.Pointer[passedCheck] // nil until the server has passed
-	exposure atomic.Int32
+	checking  chan struct{}               // is full while a call checks the server
+	progress  checkProgress               // belongs to that call
+	locatedAt time.Time                   // likewise: when the bucket's location has passed
+	checked   atomic.Pointer[passedCheck] // nil until the server has passed
+	exposure  atomic.Int32
+	atTigris  atomic.Bool
 }
 
 func (s *store) String() string { return "s3://" + s.bucket + "/" + s.key }
@@ -100,6 +103,9 @@ func (s *store) load(ctx context.Context) (_ object, isPublic bool, _ error) {
 		defer func() { <-s.checking }()
 	case <-ctx.Done():
 		return object{}, false, fmt.Errorf("check the server of %v: %w", s, ctx.Err())
+	}
+	if err := s.checkLocation(ctx); err != nil {
+		return object{}, false, fmt.Errorf("%v: %w", s, err)
 	}
 	if err := s.checkServer(ctx); err != nil {
 		return object{}, false, fmt.Errorf("write %v%s: %w", s, checkSuffix, err)

@@ -85,12 +85,17 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.mu.Unlock()
 	key, inBucket := strings.CutPrefix(r.URL.Path, "/"+Bucket+"/")
 	current := f.current(key)
+	if f.Server != "" {
+		w.Header().Set("Server", f.Server)
+	}
 	if status, code := f.refusal(r); status != 0 {
 		Refuse(w, status, code)
 		return
 	}
 	switch {
 	case r.Method == http.MethodHead && r.URL.Path == "/"+Bucket:
+	case r.URL.Query().Has("location") && strings.Trim(r.URL.Path, "/") == Bucket:
+		_, _ = fmt.Fprintf(w, "<LocationConstraint>%s</LocationConstraint>", f.Location)
 	case !inBucket:
 		Refuse(w, http.StatusNotFound, "NoSuchBucket")
 	case r.Method == http.MethodDelete:

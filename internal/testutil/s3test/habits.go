@@ -16,7 +16,9 @@ type Habits struct {
 	PublicReads       bool
 	PublicWrites      bool
 	PublicDeletes     bool
-	NoLogin           bool // it takes any key, and none
+	NoLogin           bool   // it takes any key, and none
+	Server            string // its name in the header of each answer
+	Location          string // what GetBucketLocation returns
 }
 
 // refusal applies the bucket's policy. The status is 0 if that allows the request.

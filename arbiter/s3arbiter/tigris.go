@@ -1,0 +1,57 @@
+package s3arbiter
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+)
+
+// Tigris tests a condition against the last write only in a single-region or multi-region bucket. In a global or
+// dual-region one, each region may accept a write to the same ETag. No test from one place can show that.
+// See https://www.tigrisdata.com/docs/objects/conditionals/.
+
+// consistentLocation matches one region, such as iad, or one geography, such as usa. Neither global nor a list does.
+var consistentLocation = regexp.MustCompile(`^[a-z]{3}$`)
+
+func isTigrisHost(name string) bool {
+	name = strings.ToLower(strings.TrimSuffix(name, "."))
+	return strings.HasSuffix(name, ".storage.dev") || strings.HasSuffix(name, ".tigris.dev")
+}
+
+// noteServer takes the Server header of an answer, which gives Tigris away behind a name of the user's or a reseller's.
+func (s *store) noteServer(header string) {
+	if strings.HasPrefix(header, "Tigris") {
+		s.atTigris.Store(true)
+	}
+}
+
+// checkLocation refuses a bucket at Tigris unless all regions see its last write. It asks
+// again from time to time, because the owner can change the location.
+func (s *store) checkLocation(ctx context.Context) error {
+	if !s.atTigris.Load() || time.Since(s.locatedAt) < checkInterval {
+		return nil
+	}
+	var location string
+	err := patiently(ctx, func(ctx context.Context) error {
+		out, err := s.client.GetBucketLocation(ctx, &s3.GetBucketLocationInput{Bucket: &s.bucket})
+		if err == nil {
+			location = string(out.LocationConstraint)
+		}
+		return err
+	})
+	switch {
+	case cureFor(err) == needsPermissions:
+		return fmt.Errorf("allow s3:GetBucketLocation for the bucket, because only some locations at Tigris are safe for locks: %w", err)
+	case err != nil:
+		return fmt.Errorf("find out the bucket's location: %w", explain(err))
+	case !consistentLocation.MatchString(location):
+		return fmt.Errorf("the bucket's location at Tigris is %.64q, so another region may see old data, and a lock could get two holders: "+
+			"give the arbiter a single-region or multi-region bucket, which you create with a LocationConstraint such as iad, usa or eur", location)
+	}
+	s.locatedAt = time.Now()
+	return nil
+}

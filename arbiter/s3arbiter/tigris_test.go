@@ -1,0 +1,81 @@
+package s3arbiter_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/arbiter/s3arbiter"
+	"github.com/raftlock/raftlock/internal/testutil/s3test"
+)
+
+func tigris(location string) s3test.Habits {
+	return s3test.Habits{Server: "Tigris OS", Location: location}
+}
+
+// onLocation passes each question for the bucket's location to hook.
+func (s *site) onLocation(hook func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc)) {
+	s.Intercept(func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {
+		if r.URL.Query().Has("location") {
+			hook(w, r, serve)
+		} else {
+			serve(w, r)
+		}
+		return nil
+	})
+}
+
+func TestTigrisBucketWithStaleRegionsIsRefused(t *testing.T) {
+	for _, location := range []string{"global", "iad,sjc", "auto", "us-east-1", ""} {
+		t.Run("new in "+location, func(t *testing.T) {
+			fake := &s3test.Fake{Habits: tigris(location)}
+			wantFailure(t, s3arbiter.New(newClient(fakeURL, fake), s3test.Bucket, key), "a single-region or multi-region bucket")
+			if n := fake.Versions(); n != 0 {
+				t.Errorf("the store has written %d objects", n)
+			}
+		})
+	}
+	inSiteWith(t, "after a change of its location", tigris("iad"), func(t *testing.T, s *site) {
+		s.Location = "global"
+		wantFailure(t, s.open(), `location at Tigris is "global"`)
+		time.Sleep(10 * time.Minute)
+		wantFailure(t, s.store, `location at Tigris is "global"`)
+		s.Location = "iad"
+		s.want("first")
+		renew(t, s.store, 1)
+	})
+}
+
+func TestTigrisMustTellTheLocation(t *testing.T) {
+	for text, status := range map[string]int{
+		"allow s3:GetBucketLocation":     http.StatusForbidden,
+		"find out the bucket's location": http.StatusBadGateway,
+	} {
+		inSiteWith(t, http.StatusText(status), tigris("iad"), func(t *testing.T, s *site) {
+			s.onLocation(func(w http.ResponseWriter, _ *http.Request, _ http.HandlerFunc) { s3test.Refuse(w, status, "Refused") })
+			wantFailure(t, s.open(), text)
+		})
+	}
+}
+
+func TestOnlyTigrisIsAskedForTheLocation(t *testing.T) {
+	for name, c := range map[string]struct {
+		habits    s3test.Habits
+		questions int
+	}{
+		"single-region":  {tigris("fra"), 1},
+		"multi-region":   {tigris("usa"), 1},
+		"another server": {s3test.Habits{Server: "AmazonS3", Location: "global"}, 0},
+	} {
+		inSiteWith(t, name, c.habits, func(t *testing.T, s *site) {
+			questions := 0
+			s.onLocation(func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+				questions++
+				serve(w, r)
+			})
+			if renew(t, s.open(), 3); questions != c.questions {
+				t.Errorf("the store has asked %d times, want %d", questions, c.questions)
+			}
+		})
+	}
+}

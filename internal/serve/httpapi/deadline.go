@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/serve/guard"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 	"github.com/raftlock/raftlock/pb"
@@ -50,6 +51,15 @@ func (q *request) isStuck(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+// whyLate explains the last failure of a request that its deadline has ended. The backend also
+// retries while all locks pause. The leader has answered then, and no other instance would do better.
+func whyLate(last *pb.ErrorDetail) string {
+	if left, err := time.ParseDuration(last.Details[failure.DetailRecovery]); err == nil {
+		return failure.PauseNote(left)
+	}
+	return "the cluster did not serve in time, and may have no majority: ask another instance (" + last.Message + ")"
 }
 
 // clusterAnswers reads the request's lock, which needs a majority.

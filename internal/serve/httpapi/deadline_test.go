@@ -2,8 +2,14 @@ package httpapi
 
 import (
 	"context"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 func TestWithoutAMajorityTheAnswerComesSoonAfterTheWait(t *testing.T) {
@@ -23,6 +29,27 @@ func TestWithoutAMajorityTheAnswerComesSoonAfterTheWait(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAnswerDuringAPauseOfAllLocksNamesThePause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{InitPause: time.Hour})
+		first, others := d.Start(""), []*testcluster.Instance{d.Start(""), d.Start("")}
+		d.Settle()
+		a := &api{T: t, spec: closedSpec(t)}
+		a.serve(lockservice.Config{
+			Backend: backend.Proxy{Client: first.Client(), TTL: time.Minute}, // it retries for longer than a request lasts
+			Cluster: first.Node().ClusterID, Leader: first.Node().Leader,
+		})
+		detail := a.want(503, 0, "acquire", try)["detail"].(string)
+		if !strings.Contains(detail, "grants nothing for another 59m") || strings.Contains(detail, "majority") || strings.Contains(detail, "another instance") {
+			t.Errorf("with a majority: %s", detail)
+		}
+		d.Kill(others...)
+		if detail := a.want(503, 0, "acquire", try)["detail"].(string); !strings.Contains(detail, "may have no majority") {
+			t.Errorf("without a majority: %s", detail)
+		}
+	})
 }
 
 func TestRetryWithAShorterWaitKeepsItsPlace(t *testing.T) {

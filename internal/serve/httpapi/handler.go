@@ -103,10 +103,11 @@ func (q *request) do(run func(context.Context, guard.Client) error) *problem {
 	// The server's WriteTimeout must not end a wait. Not every ResponseWriter has deadlines.
 	_ = http.NewResponseController(q.w).SetWriteDeadline(time.Time{})
 	ctx, stop := q.withDeadline()
-	p := problemOf(q.Service.Do(ctx, q.call, run))
+	refused := q.Service.Do(ctx, q.call, run)
+	p := problemOf(refused)
 	if stuck := stop(); stuck && p != nil && p.Status >= http.StatusInternalServerError {
 		p.Status, p.Code = http.StatusServiceUnavailable, pb.ErrorCode_UNAVAILABLE.String()
-		p.Detail = "the cluster did not serve in time, and may have no majority: ask another instance (" + p.Detail + ")"
+		p.Detail = whyLate(refused)
 	}
 	return p
 }

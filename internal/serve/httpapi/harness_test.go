@@ -48,15 +48,20 @@ func inCluster(t *testing.T, test func(*api), opts ...testcluster.Option) {
 		for i := range 3 {
 			node := a.cluster.Node(i)
 			<-node.Ready()
-			a.handlers = append(a.handlers, &Handler{
-				Service: lockservice.New(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Gate: gate}),
-				Gate:    admission.NewGate(clock.Clock{}, func() { a.shed.Add(1) }),
-				Identify: func(_ http.ResponseWriter, r *http.Request) (guard.Call, error) {
-					return guard.Call{Call: access.Call{From: cmp.Or(r.Header.Get("From"), "ada")}}, nil
-				},
-			})
+			a.serve(lockservice.Config{Backend: nodebackend.BackendOf(node.Client()), Cluster: node.ClusterID, Leader: node.Leader, Gate: gate})
 		}
 		test(a)
+	})
+}
+
+// serve adds a handler.
+func (a *api) serve(cfg lockservice.Config) {
+	a.handlers = append(a.handlers, &Handler{
+		Service: lockservice.New(cfg),
+		Gate:    admission.NewGate(clock.Clock{}, func() { a.shed.Add(1) }),
+		Identify: func(_ http.ResponseWriter, r *http.Request) (guard.Call, error) {
+			return guard.Call{Call: access.Call{From: cmp.Or(r.Header.Get("From"), "ada")}}, nil
+		},
 	})
 }
 

@@ -1,0 +1,122 @@
+package supervise
+
+import (
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// termAt is when the supervisor sends SIGTERM for an end, if the watchdog has not.
+func (s Spec) termAt(end Instant) Instant { return s.killBy(end).Add(-s.Grace) }
+
+// killBy is the supervisor's last time for SIGKILL. The watchdog is half a Guard earlier.
+func (s Spec) killBy(end Instant) Instant { return end.Add(-s.Guard / 2) }
+
+// begin ends the command.
+func (s *supervisor) begin(reason Reason) {
+	if s.reason != ByItself {
+		return
+	}
+	if s.lingering() {
+		s.cutShort = s.describe(s.left)
+	}
+	s.stop(reason)
+	s.terminated = true
+	if reason == LockLost { // this process may be stopped before its SIGKILL
+		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
+	}
+	s.keepTime(func() { s.family.terminate(s.dog.term, s.killAt) })
+	s.noteTerminal()
+}
+
+// stop notes that the command has been told to end, and until when it may.
+func (s *supervisor) stop(reason Reason) {
+	if s.reason == ByItself {
+		s.reason = reason
+	}
+	at := min(Now().Add(s.Grace), s.killBy(s.end))
+	if !s.stopping || at < s.killAt {
+		s.killAt = at
+		s.stopKiller()
+		s.killer = s.family.signalAt(at, unix.SIGKILL)
+	}
+	if !s.stopping {
+		s.survivors = s.left // there may be no time for another look
+	}
+	s.stopping = true
+}
+
+// stopKiller must be called before the command is reaped, which frees the number of its group.
+func (s *supervisor) stopKiller() {
+	if s.killer != nil {
+		s.killer.Stop()
+	}
+}
+
+// look does what is due.
+func (s *supervisor) look() {
+	if s.Adopt {
+		s.child.reapTraced()
+	}
+	s.takeEnd() // attend picks events at random
+	if !s.stopping && Now() >= s.termAt(s.end) {
+		s.begin(OutOfTime)
+	}
+	// The command may have died of the watchdog's SIGTERM. Then the watchdog must stay until the daemons have ended.
+	if s.events == nil && (s.due || Now() >= s.dueAt(s.end)) {
+		s.begin(OutOfTime)
+	}
+	if s.insisted && !s.terminated {
+		s.begin(ByItself)
+	}
+	if s.stopping && Now() >= s.killAt {
+		s.keepTime(s.family.kill)
+		s.killed = true
+	}
+	if s.events != nil {
+		if s.stopping && !s.killed {
+			s.keepTime(func() { s.left = s.family.left() })
+			s.noteSurvivors()
+		}
+		return
+	}
+	// The command has ended; what it leaves behind must end too.
+	s.keepTime(func() { s.over = s.gone() || s.stopping && staysBlind(s.killAt) })
+	if s.stopping {
+		s.noteSurvivors()
+	}
+	switch {
+	case s.over || s.terminated || s.reason != ByItself:
+	case s.shutsDown():
+		s.awaitRest()
+	default:
+		s.linger()
+	}
+}
+
+// gone reports whether nobody of the family runs any more. Who was born while the
+// table was read may be missing in it. But then a parent has ended since, and
+// waits for its end to be noted, here, as there is nobody else to do it.
+func (s *supervisor) gone() bool {
+	counts := func(p process) bool { return !s.spares(p) }
+	// Two looks at most: a family that keeps forking must not put off its signals.
+	for range 2 {
+		if s.left = s.family.left(); slices.ContainsFunc(s.left, counts) || hidesProcesses() && s.child.groupRuns() {
+			return false
+		}
+		if s.reapOrphans() == 0 {
+			// /proc may still hide a process of the group (hidepid).
+			_ = unix.Kill(-s.family.group, unix.SIGKILL)
+			return true
+		}
+	}
+	return false
+}
+
+// spares reports whether a member may outlive the lock. Only a daemon may, which has a session of its own, and
+// only after a command that has ended undisturbed. Otherwise it may be work that its parent was waiting for.
+func (s *supervisor) spares(p process) bool {
+	isDaemon := p.group != s.family.group && p.session != s.session
+	undisturbed := !s.stopping && !s.signalled && s.events == nil && s.child.killedBy == 0
+	return isDaemon && undisturbed
+}

@@ -241,7 +241,8 @@ func (h *lockHandle) request(ctx context.Context, ttl time.Duration, wait bool) 
 		}
 		mayWaitOn := k.report.Patient() && h.Clock().Now().Sub(begun) < retry.MaxWait
 		isOutage := mayWaitOn && isUnserved(ctx, err) && !errors.Is(err, ErrLockLost)
-		if !wait || !missedGrant(err) && !isOutage || ctx.Err() != nil {
+		asksAgain := wait && (missedGrant(err) || isOutage)
+		if !asksAgain || ctx.Err() != nil {
 			return l, err
 		}
 		if isOutage {

@@ -65,7 +65,8 @@ func (all *blockages) noteGivenUp(now int64, w *fsm.Wait, event *fsm.Event) {
 	if b == nil && !all.makeRoom(now) {
 		return
 	}
-	if b == nil || b.token != lock.Version && lock.Acquired >= b.until || b.isOver(began) {
+	hasChangedHands := b != nil && b.token != lock.Version && lock.Acquired >= b.until
+	if b == nil || hasChangedHands || b.isOver(began) {
 		b = &blockage{token: lock.Version, since: began}
 		all.byLock[lock.ID] = b
 	}

@@ -65,7 +65,9 @@ func (c *contention) inherit(row *pb.Contention) {
 		*m = minute{number: row.Minute, locks: map[string]*tally{}}
 	}
 	own := m.locks[row.LockId]
-	if own == nil && len(m.locks) >= openLocks || own != nil && own.waits >= row.Waits {
+	lacksRoom := own == nil && len(m.locks) >= openLocks
+	hasSeenAsMany := own != nil && own.waits >= row.Waits
+	if lacksRoom || hasSeenAsMany {
 		return
 	}
 	m.locks[row.LockId] = &tally{

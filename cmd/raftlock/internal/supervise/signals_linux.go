@@ -73,7 +73,8 @@ func (s *supervisor) signal(sig os.Signal) {
 // forward sends a signal to the command alone, as kill would without a supervisor. The whole group gets
 // those of a terminal or of timeout, and those that come after the command's end.
 func (s *supervisor) forward(sig unix.Signal) {
-	ofTerminal := isKey(sig) || sig == unix.SIGWINCH || sig == unix.SIGHUP && s.hungUp()
+	isHangUp := sig == unix.SIGHUP && s.hungUp()
+	ofTerminal := isKey(sig) || sig == unix.SIGWINCH || isHangUp
 	if ofTerminal || s.ended || s.timesOut(sig) {
 		s.pass(sig)
 	} else {

@@ -89,6 +89,79 @@ func (Event_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_pb_diagnostics_proto_rawDescGZIP(), []int{4, 0}
 }
 
+// Cause says why a grant has expired.
+type Event_Cause int32
+
+const (
+	Event_CAUSE_UNSPECIFIED Event_Cause = 0
+	// The holder has stopped renewing, and has not said why.
+	Event_SILENT_HOLDER Event_Cause = 1
+	// The member knows the expiry only from its log.
+	Event_BEFORE_START Event_Cause = 2
+	// The grant went to a caller that had disconnected.
+	Event_ABSENT_HOLDER Event_Cause = 3
+	// A holder reports this and the next three: see Loss.
+	Event_NOT_RENEWED Event_Cause = 4
+	Event_BUSY_HOST   Event_Cause = 5
+	Event_PAUSED      Event_Cause = 6
+	Event_CUT_OFF     Event_Cause = 7
+	// The grant has ended while the cluster waited for a takeover.
+	Event_LOST_QUORUM Event_Cause = 8
+)
+
+// Enum value maps for Event_Cause.
+var (
+	Event_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "SILENT_HOLDER",
+		2: "BEFORE_START",
+		3: "ABSENT_HOLDER",
+		4: "NOT_RENEWED",
+		5: "BUSY_HOST",
+		6: "PAUSED",
+		7: "CUT_OFF",
+		8: "LOST_QUORUM",
+	}
+	Event_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"SILENT_HOLDER":     1,
+		"BEFORE_START":      2,
+		"ABSENT_HOLDER":     3,
+		"NOT_RENEWED":       4,
+		"BUSY_HOST":         5,
+		"PAUSED":            6,
+		"CUT_OFF":           7,
+		"LOST_QUORUM":       8,
+	}
+)
+
+func (x Event_Cause) Enum() *Event_Cause {
+	p := new(Event_Cause)
+	*p = x
+	return p
+}
+
+func (x Event_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Event_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_pb_diagnostics_proto_enumTypes[1].Descriptor()
+}
+
+func (Event_Cause) Type() protoreflect.EnumType {
+	return &file_pb_diagnostics_proto_enumTypes[1]
+}
+
+func (x Event_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Event_Cause.Descriptor instead.
+func (Event_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_pb_diagnostics_proto_rawDescGZIP(), []int{4, 1}
+}
+
 type GetHistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -457,7 +530,9 @@ type Event struct {
 	Reason   string    `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Deadlock *Deadlock `protobuf:"bytes,7,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
 	// How many earlier expiries of the same process were dropped, and are only counted here.
-	Dropped       int64 `protobuf:"varint,8,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Dropped int64 `protobuf:"varint,8,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// What the reason of an expiry says, for programs.
+	Cause         Event_Cause `protobuf:"varint,9,opt,name=cause,proto3,enum=raftlock.Event_Cause" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -546,6 +621,13 @@ func (x *Event) GetDropped() int64 {
 		return x.Dropped
 	}
 	return 0
+}
+
+func (x *Event) GetCause() Event_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Event_CAUSE_UNSPECIFIED
 }
 
 // Deadlock is a set of holders that wait for each other.
@@ -976,7 +1058,7 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x0elongest_holder\x18\b \x01(\tR\rlongestHolder\x12!\n" +
 	"\fwait_seconds\x18\t \x03(\x02R\vwaitSeconds\x12\x16\n" +
 	"\x06minute\x18\n" +
-	" \x01(\x03R\x06minute\"\xa3\x03\n" +
+	" \x01(\x03R\x06minute\"\xf3\x04\n" +
 	"\x05Event\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.raftlock.Event.KindR\x04kind\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
@@ -985,7 +1067,8 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x05token\x18\x05 \x01(\x03R\x05token\x12\x16\n" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12.\n" +
 	"\bdeadlock\x18\a \x01(\v2\x12.raftlock.DeadlockR\bdeadlock\x12\x18\n" +
-	"\adropped\x18\b \x01(\x03R\adropped\"\x96\x01\n" +
+	"\adropped\x18\b \x01(\x03R\adropped\x12+\n" +
+	"\x05cause\x18\t \x01(\x0e2\x15.raftlock.Event.CauseR\x05cause\"\x96\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -995,7 +1078,18 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\bDEADLOCK\x10\x04\x12\x11\n" +
 	"\rINSTANCE_LOST\x10\x05\x12\x16\n" +
 	"\x12RELEASE_AT_RESTART\x10\x06\x12\f\n" +
-	"\bTAKEOVER\x10\a\"\xbf\x01\n" +
+	"\bTAKEOVER\x10\a\"\xa0\x01\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x11\n" +
+	"\rSILENT_HOLDER\x10\x01\x12\x10\n" +
+	"\fBEFORE_START\x10\x02\x12\x11\n" +
+	"\rABSENT_HOLDER\x10\x03\x12\x0f\n" +
+	"\vNOT_RENEWED\x10\x04\x12\r\n" +
+	"\tBUSY_HOST\x10\x05\x12\n" +
+	"\n" +
+	"\x06PAUSED\x10\x06\x12\v\n" +
+	"\aCUT_OFF\x10\a\x12\x0f\n" +
+	"\vLOST_QUORUM\x10\b\"\xbf\x01\n" +
 	"\bDeadlock\x12-\n" +
 	"\x05links\x18\x01 \x03(\v2\x17.raftlock.Deadlock.LinkR\x05links\x12\x18\n" +
 	"\apartial\x18\x02 \x01(\bR\apartial\x1aj\n" +
@@ -1042,55 +1136,57 @@ func file_pb_diagnostics_proto_rawDescGZIP() []byte {
 	return file_pb_diagnostics_proto_rawDescData
 }
 
-var file_pb_diagnostics_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_pb_diagnostics_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_pb_diagnostics_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_pb_diagnostics_proto_goTypes = []any{
 	(Event_Kind)(0),               // 0: raftlock.Event.Kind
-	(*GetHistoryRequest)(nil),     // 1: raftlock.GetHistoryRequest
-	(*History)(nil),               // 2: raftlock.History
-	(*Blockage)(nil),              // 3: raftlock.Blockage
-	(*Contention)(nil),            // 4: raftlock.Contention
-	(*Event)(nil),                 // 5: raftlock.Event
-	(*Deadlock)(nil),              // 6: raftlock.Deadlock
-	(*ReportRequest)(nil),         // 7: raftlock.ReportRequest
-	(*ReportResponse)(nil),        // 8: raftlock.ReportResponse
-	(*NestedWait)(nil),            // 9: raftlock.NestedWait
-	(*Loss)(nil),                  // 10: raftlock.Loss
-	(*Deadlock_Link)(nil),         // 11: raftlock.Deadlock.Link
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(Event_Cause)(0),              // 1: raftlock.Event.Cause
+	(*GetHistoryRequest)(nil),     // 2: raftlock.GetHistoryRequest
+	(*History)(nil),               // 3: raftlock.History
+	(*Blockage)(nil),              // 4: raftlock.Blockage
+	(*Contention)(nil),            // 5: raftlock.Contention
+	(*Event)(nil),                 // 6: raftlock.Event
+	(*Deadlock)(nil),              // 7: raftlock.Deadlock
+	(*ReportRequest)(nil),         // 8: raftlock.ReportRequest
+	(*ReportResponse)(nil),        // 9: raftlock.ReportResponse
+	(*NestedWait)(nil),            // 10: raftlock.NestedWait
+	(*Loss)(nil),                  // 11: raftlock.Loss
+	(*Deadlock_Link)(nil),         // 12: raftlock.Deadlock.Link
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 14: google.protobuf.Duration
 }
 var file_pb_diagnostics_proto_depIdxs = []int32{
-	12, // 0: raftlock.History.since:type_name -> google.protobuf.Timestamp
-	12, // 1: raftlock.History.until:type_name -> google.protobuf.Timestamp
-	4,  // 2: raftlock.History.contended:type_name -> raftlock.Contention
-	5,  // 3: raftlock.History.events:type_name -> raftlock.Event
-	6,  // 4: raftlock.History.deadlocks:type_name -> raftlock.Deadlock
-	3,  // 5: raftlock.History.blockages:type_name -> raftlock.Blockage
-	12, // 6: raftlock.History.expiries_dropped_until:type_name -> google.protobuf.Timestamp
-	12, // 7: raftlock.Blockage.since:type_name -> google.protobuf.Timestamp
-	12, // 8: raftlock.Blockage.until:type_name -> google.protobuf.Timestamp
-	13, // 9: raftlock.Contention.total_wait:type_name -> google.protobuf.Duration
-	13, // 10: raftlock.Contention.longest_wait:type_name -> google.protobuf.Duration
-	13, // 11: raftlock.Contention.longest_hold:type_name -> google.protobuf.Duration
+	13, // 0: raftlock.History.since:type_name -> google.protobuf.Timestamp
+	13, // 1: raftlock.History.until:type_name -> google.protobuf.Timestamp
+	5,  // 2: raftlock.History.contended:type_name -> raftlock.Contention
+	6,  // 3: raftlock.History.events:type_name -> raftlock.Event
+	7,  // 4: raftlock.History.deadlocks:type_name -> raftlock.Deadlock
+	4,  // 5: raftlock.History.blockages:type_name -> raftlock.Blockage
+	13, // 6: raftlock.History.expiries_dropped_until:type_name -> google.protobuf.Timestamp
+	13, // 7: raftlock.Blockage.since:type_name -> google.protobuf.Timestamp
+	13, // 8: raftlock.Blockage.until:type_name -> google.protobuf.Timestamp
+	14, // 9: raftlock.Contention.total_wait:type_name -> google.protobuf.Duration
+	14, // 10: raftlock.Contention.longest_wait:type_name -> google.protobuf.Duration
+	14, // 11: raftlock.Contention.longest_hold:type_name -> google.protobuf.Duration
 	0,  // 12: raftlock.Event.kind:type_name -> raftlock.Event.Kind
-	12, // 13: raftlock.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 14: raftlock.Event.deadlock:type_name -> raftlock.Deadlock
-	11, // 15: raftlock.Deadlock.links:type_name -> raftlock.Deadlock.Link
-	9,  // 16: raftlock.ReportRequest.waits:type_name -> raftlock.NestedWait
-	10, // 17: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
-	13, // 18: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
-	13, // 19: raftlock.Loss.paused:type_name -> google.protobuf.Duration
-	13, // 20: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
-	1,  // 21: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
-	7,  // 22: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
-	2,  // 23: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
-	8,  // 24: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
-	23, // [23:25] is the sub-list for method output_type
-	21, // [21:23] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	13, // 13: raftlock.Event.time:type_name -> google.protobuf.Timestamp
+	7,  // 14: raftlock.Event.deadlock:type_name -> raftlock.Deadlock
+	1,  // 15: raftlock.Event.cause:type_name -> raftlock.Event.Cause
+	12, // 16: raftlock.Deadlock.links:type_name -> raftlock.Deadlock.Link
+	10, // 17: raftlock.ReportRequest.waits:type_name -> raftlock.NestedWait
+	11, // 18: raftlock.ReportRequest.losses:type_name -> raftlock.Loss
+	14, // 19: raftlock.NestedWait.waited:type_name -> google.protobuf.Duration
+	14, // 20: raftlock.Loss.paused:type_name -> google.protobuf.Duration
+	14, // 21: raftlock.Loss.scheduling_delay:type_name -> google.protobuf.Duration
+	2,  // 22: raftlock.Diagnostics.GetHistory:input_type -> raftlock.GetHistoryRequest
+	8,  // 23: raftlock.Diagnostics.Report:input_type -> raftlock.ReportRequest
+	3,  // 24: raftlock.Diagnostics.GetHistory:output_type -> raftlock.History
+	9,  // 25: raftlock.Diagnostics.Report:output_type -> raftlock.ReportResponse
+	24, // [24:26] is the sub-list for method output_type
+	22, // [22:24] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_pb_diagnostics_proto_init() }
@@ -1103,7 +1199,7 @@ func file_pb_diagnostics_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_diagnostics_proto_rawDesc), len(file_pb_diagnostics_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -64,14 +64,17 @@ func (r *Recorder) Applied(e *command.Entry, out *fsm.Outcome) {
 }
 
 func (h *history) addExpiry(now int64, end *fsm.End) {
-	event := &pb.Event{Kind: pb.Event_EXPIRY, Time: timestamppb.New(time.UnixMicro(now)), LockId: end.Lock, Holder: end.Owner, Token: end.Token, Reason: silentHolder}
-	if end.Unclaimed {
-		event.Reason = absentHolder
-	} else if now < h.started {
-		event.Reason = beforeStart
+	event := &pb.Event{Kind: pb.Event_EXPIRY, Time: timestamppb.New(time.UnixMicro(now)), LockId: end.Lock, Holder: end.Owner, Token: end.Token}
+	switch {
+	case end.Unclaimed:
+		event.Cause, event.Reason = pb.Event_ABSENT_HOLDER, absentHolder
+	case now < h.started:
+		event.Cause, event.Reason = pb.Event_BEFORE_START, beforeStart
+	default:
+		event.Cause, event.Reason = pb.Event_SILENT_HOLDER, silentHolder
 	}
 	if i := slices.IndexFunc(h.early, func(loss *pb.Loss) bool { return explains(loss, event) }); i >= 0 {
-		event.Reason = diagnostics.Explain(h.early[i])
+		explain(event, h.early[i])
 		h.early = slices.Delete(h.early, i, i+1)
 	}
 	h.add(event)
@@ -79,6 +82,10 @@ func (h *history) addExpiry(now int64, end *fsm.End) {
 
 func explains(loss *pb.Loss, expiry *pb.Event) bool {
 	return loss.Token == expiry.Token && loss.Holder == expiry.Holder
+}
+
+func explain(expiry *pb.Event, loss *pb.Loss) {
+	expiry.Cause, expiry.Reason = diagnostics.CauseOf(loss), diagnostics.Explain(loss)
 }
 
 func (h *history) add(e *pb.Event) {
@@ -135,7 +142,7 @@ func (r *Recorder) ExplainLoss(loss *pb.Loss) {
 	defer h.Unlock()
 	for _, expiry := range slices.Concat(h.expiries.events, h.ofGroups.events) {
 		if explains(loss, expiry) {
-			expiry.Reason = diagnostics.Explain(loss)
+			explain(expiry, loss)
 			return
 		}
 	}

@@ -57,7 +57,7 @@ func expiriesIn(table fsm.View) (events []*pb.Event) {
 	for _, l := range table.List(&fsm.Query{Filter: fsm.Filter{OnlyHeld: true, Visible: isLease}, Limit: limit, Uncounted: true}).Locks {
 		events = append(events, &pb.Event{
 			Kind: pb.Event_EXPIRY, LockId: l.ID, Holder: l.Owner, Token: l.Version,
-			Reason: "the cluster had lost its quorum, and the lock expired before the takeover",
+			Cause: pb.Event_LOST_QUORUM, Reason: "the cluster had lost its quorum, and the lock expired before the takeover",
 		})
 	}
 	return events

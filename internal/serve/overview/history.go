@@ -140,10 +140,15 @@ func historyOf(all *pb.History, matches filter) History {
 	return h
 }
 
+// incident is what the expiries in one row have in common. Their reasons differ: each lock notices a pause of another length.
+type incident struct {
+	group, process string
+	cause          pb.Event_Cause
+}
+
 // eventsOf returns the events that match. The locks that one process has lost together are one event.
 func eventsOf(all []*pb.Event, matches filter) (events []Event) {
-	const durationChars = "0123456789.hms" // each lock notices a pause of another length
-	latest := map[[3]string]int{}          // by group, process and reason
+	latest := map[incident]int{}
 	all = slices.DeleteFunc(slices.Clone(all), func(e *pb.Event) bool {
 		matchesLink := func(link *pb.Deadlock_Link) bool { return matches(link.LockId, link.Holder) }
 		return !matches(e.LockId, cmp.Or(e.Holder, e.Reason)) && !slices.ContainsFunc(e.Deadlock.GetLinks(), matchesLink)
@@ -154,8 +159,9 @@ func eventsOf(all []*pb.Event, matches filter) (events []Event) {
 		if matches("", e.Holder) { // the names of these are gone
 			event.More = int(e.Dropped)
 		}
-		if e.Kind == pb.Event_EXPIRY && (input.IsGroupLock(e.LockId) || lost[diagnostics.ProcessOf(e.Holder)] > fewExpiries) {
-			key := [3]string{groupOf(e.LockId), diagnostics.ProcessOf(e.Holder), strings.TrimRight(e.Reason, durationChars)}
+		key := incident{groupOf(e.LockId), diagnostics.ProcessOf(e.Holder), e.Cause}
+		isOneOfMany := input.IsGroupLock(e.LockId) || lost[key.process] > fewExpiries
+		if e.Kind == pb.Event_EXPIRY && isOneOfMany {
 			if i, known := latest[key]; known && events[i].Time.Sub(event.Time) < time.Minute {
 				events[i].More += 1 + event.More
 				continue

@@ -4,12 +4,17 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/consensus/observe"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
@@ -68,6 +73,23 @@ func TestSearchFindsHistoryBeyondTheLimits(t *testing.T) {
 			if got := (counts{len(h.Contended), len(h.Events), h.MatchingEvents, len(h.Deadlocks)}); got != want {
 				t.Errorf("the search %q finds %+v, want %+v", search, got, want)
 			}
+		}
+	})
+}
+
+func TestExpiriesOfAProcessHaveOneRowForEachCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		recorder := observe.New(clock.Clock{}, slog.New(slog.DiscardHandler))
+		for token := range int64(9) {
+			lasted := durationpb.New(time.Duration(token+1) * time.Second)
+			loss := []*pb.Loss{{Paused: lasted}, {SchedulingDelay: lasted}, {}}[token%3]
+			loss.Holder, loss.Token = "web-1", token
+			recorder.Remember(&pb.Event{Kind: pb.Event_EXPIRY, LockId: fmt.Sprint("order/", token), Holder: loss.Holder, Token: token})
+			recorder.ExplainLoss(loss)
+		}
+		events := overview.ReadHistory(t.Context(), withHistory{history: recorder.History()}, func(string) bool { return true }).Events
+		if len(events) != 3 || slices.ContainsFunc(events, func(e overview.Event) bool { return e.More != 2 }) {
+			t.Errorf("want three rows of three locks, but the events are %+v", events)
 		}
 	})
 }

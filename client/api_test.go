@@ -83,7 +83,7 @@ var addedFields = map[string][]string{
 	"LockFilter":        {"Wanted []int64"},
 	"Config":            {"TLS *tls.Config", "DialOptions []grpc.DialOption", "Logger *slog.Logger", "TLSFiles TLSFiles", "NoLookup bool", "Stream StreamMode"},
 	"GetStatusRequest":  {"IncludeMembers bool"},
-	"HealthStatus":      {"Conditions *Conditions", "PauseLeft time.Duration"},
+	"HealthStatus":      {"Conditions *Conditions", "PauseLeft time.Duration", "Warning string"},
 	"ClusterStatus":     {"Members []*MemberStatus"},
 
 	"GetLockInfoRequest": {"Version int64"},

@@ -223,6 +223,7 @@ func healthOf(h *pb.HealthStatus) *HealthStatus {
 		Uptime:              grpcclient.DurationOf(h.GetUptime()),
 		LastHealthCheckAt:   grpcclient.TimeOf(h.GetLastHealthCheckAt()),
 		PauseLeft:           h.GetPauseLeft().AsDuration(),
+		Warning:             h.GetWarning(),
 	}
 }
 

@@ -225,4 +225,8 @@ type HealthStatus struct {
 	// PauseLeft is how long the cluster still grants no lock at all, after a recovery or a takeover.
 	// It is 0 outside of that pause. Status stays SERVING in it, because all other calls work.
 	PauseLeft time.Duration
+
+	// Warning has the warnings that Message has after the member's state, or is empty. The text is for
+	// people, and may change.
+	Warning string
 }

@@ -3101,7 +3101,9 @@ type HealthStatus struct {
 	// What the message says about the cluster, for programs.
 	Conditions *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
 	// How long a recovered cluster still grants no lock at all. Unset outside of that pause.
-	PauseLeft     *durationpb.Duration `protobuf:"bytes,101,opt,name=pause_left,json=pauseLeft,proto3" json:"pause_left,omitempty"`
+	PauseLeft *durationpb.Duration `protobuf:"bytes,101,opt,name=pause_left,json=pauseLeft,proto3" json:"pause_left,omitempty"`
+	// The warnings that the message has after the member's state; empty without any.
+	Warning       string `protobuf:"bytes,102,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3218,6 +3220,13 @@ func (x *HealthStatus) GetPauseLeft() *durationpb.Duration {
 		return x.PauseLeft
 	}
 	return nil
+}
+
+func (x *HealthStatus) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 var File_pb_raftlock_proto protoreflect.FileDescriptor
@@ -3487,7 +3496,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x15average_hold_duration\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x13averageHoldDuration\x12=\n" +
 	"\x1bacquisition_rate_per_second\x18\x05 \x01(\x01R\x18acquisitionRatePerSecond\x125\n" +
 	"\x17release_rate_per_second\x18\x06 \x01(\x01R\x14releaseRatePerSecond\x129\n" +
-	"\x19expired_locks_last_period\x18\a \x01(\x05R\x16expiredLocksLastPeriod\"\x97\x05\n" +
+	"\x19expired_locks_last_period\x18\a \x01(\x05R\x16expiredLocksLastPeriod\"\xb1\x05\n" +
 	"\fHealthStatus\x12<\n" +
 	"\x06status\x18\x01 \x01(\x0e2$.raftlock.HealthStatus.ServingStatusR\x06status\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12$\n" +
@@ -3504,7 +3513,8 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"conditions\x18d \x01(\v2\x14.raftlock.ConditionsR\n" +
 	"conditions\x128\n" +
 	"\n" +
-	"pause_left\x18e \x01(\v2\x19.google.protobuf.DurationR\tpauseLeft\":\n" +
+	"pause_left\x18e \x01(\v2\x19.google.protobuf.DurationR\tpauseLeft\x12\x18\n" +
+	"\awarning\x18f \x01(\tR\awarning\":\n" +
 	"\rServingStatus\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\v\n" +
 	"\aSERVING\x10\x01\x12\x0f\n" +

@@ -61,7 +61,7 @@ var fieldsOf = map[string]string{
 		5 acquisition_rate_per_second:double, 6 release_rate_per_second:double, 7 expired_locks_last_period:int32`,
 	"HealthStatus": `1 status:HealthStatus.ServingStatus, 2 message:string, 3 is_raft_leader:bool, 4 raft_leader_address:string, 5 raft_term:uint64,
 		6 raft_last_applied:uint64, 7 current_active_locks:int32, 8 current_total_waiters:int32, 9 uptime:Duration, 10 last_health_check_at:Timestamp, 100 conditions:Conditions,
-		101 pause_left:Duration`,
+		101 pause_left:Duration, 102 warning:string`,
 	"ErrorDetail": `1 code:ErrorCode, 2 message:string, 3 details:map<string, string>`,
 }
 

@@ -18,9 +18,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
-	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
-	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
 func statusCommand() *cobra.Command {
@@ -81,8 +79,8 @@ type memberView struct {
 
 	refused  bool // it has answered, but not with its status
 	answered bool
-	counted  bool // Locks and Waiters are known: a policy may hide them
-	mandate  string
+	counted  bool   // Locks and Waiters are known: a policy may hide them
+	message  string // of its health
 }
 
 // peerView is a member as its leader sees it.
@@ -188,11 +186,10 @@ func (v *memberView) fill(status *client.ClusterStatus) {
 	if health := status.Health; health != nil {
 		v.Serving = health.Status == client.HealthStatusServing
 		v.Uptime = health.Uptime.Round(time.Millisecond).Seconds()
-		if !v.Serving {
-			v.Problem = health.Message
+		if v.Serving {
+			v.message, v.Warning = health.Message, health.Warning
 		} else {
-			v.mandate = statustext.Mandate(verdict.HealthConditions(health).MandateLeft) // that is no warning
-			_, v.Warning, _ = strings.Cut(strings.Replace(health.Message, v.mandate, "", 1), "; ")
+			v.Problem = health.Message
 		}
 	}
 }
@@ -201,7 +198,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 	rows := [][]string{{"ENDPOINT", "MEMBER", "ROLE", "LEADER", "TERM", "APPLIED", "LOCKS", "WAITERS", "UP", "VERSION", "STATE"}}
 	var behind [][]string
 	for _, v := range views {
-		state := strings.TrimSuffix("serving"+v.mandate+"; "+v.Warning, "; ")
+		state := v.message
 		if !v.Serving {
 			state = "not serving: " + view.OrDash(v.Problem)
 		}

@@ -4,9 +4,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // During an upgrade, an operator must see which members are left. Each endpoint tells its own
@@ -42,4 +45,21 @@ func TestStatusShowsHiddenNumbersAsDashes(t *testing.T) {
 	if !strings.Contains(strings.Join(strings.Fields(out.String()), " "), "e n1 Leader n1 2 - - - ") {
 		t.Errorf("it prints\n%s", &out)
 	}
+}
+
+func TestStatusShowsAMandateButNotAsAWarning(t *testing.T) {
+	const warning = "with fewer than three voters, the cluster survives no failure"
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.DeployWithArbiter(t, 1)
+		time.Sleep(2 * time.Second)
+		status, err := d.Dial().GetStatus(t.Context(), &client.GetStatusRequest{})
+		noError(t, err)
+		v := memberView{answered: true}
+		v.fill(status)
+		var out strings.Builder
+		noError(t, (&asking{}).print(&out, []memberView{v}))
+		if v.Warning != warning || !regexp.MustCompile(` serving; the arbiter's mandate lasts another \w+; `+warning+`\n`).MatchString(out.String()) {
+			t.Errorf("the warning is %q, and it prints\n%s", v.Warning, &out)
+		}
+	})
 }

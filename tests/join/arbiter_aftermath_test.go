@@ -79,7 +79,7 @@ func TestProbeFailsOnlyWhileAllLocksPause(t *testing.T) {
 				}
 			}
 			health, err := d.Dial().Health(t.Context(), &client.HealthRequest{})
-			if err != nil || (health.PauseLeft > 0) != pauses {
+			if err != nil || (health.PauseLeft > 0) != pauses || strings.Contains(health.Warning, "grants nothing") != pauses {
 				t.Fatalf("%d long TTLs: the health is %+v: %v", longTTLs, health, err)
 			}
 			time.Sleep(health.PauseLeft + time.Second)

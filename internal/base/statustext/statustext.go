@@ -2,6 +2,8 @@
 package statustext
 
 import (
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -32,10 +34,7 @@ const (
 // PlannedFor is how long a planned change may take before it is worth a warning.
 const PlannedFor = 30 * time.Second
 
-// Mandate is the part of a health message that tells of the mandate, or "" without one.
-func Mandate(left time.Duration) string {
-	if left <= 0 {
-		return ""
-	}
-	return "; the arbiter's mandate lasts another " + left.Round(time.Second).String()
+// Join makes one text of the parts of a health message. It leaves out the empty ones.
+func Join(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(slices.Clone(parts), func(part string) bool { return part == "" }), "; ")
 }

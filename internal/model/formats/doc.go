@@ -212,8 +212,8 @@
 // These English texts are part of the protocol, and cannot change. TestParsedTextsNeverChange pins them, unless
 // the item names another test. To improve one, reword it where it is displayed.
 //
-//   - `; ` is sent in the health message of a serving member. The reader uses it to find the warnings
-//     (cmd/raftlock/status.go) that follow it.
+//   - `; ` is sent in the health message of a serving member. `raftlock status` of 069c91ee uses it to find
+//     the warnings that follow it.
 //   - `the leader did not propose the call in time` is sent in the reply to a forwarded call. The reader uses
 //     it to recognize a stalled leader (internal/serve/nodebackend/proposal.go).
 //   - `for field 'NAME': ` is sent in the message of a validation error. The reader uses it to extract the

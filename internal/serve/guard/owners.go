@@ -162,7 +162,7 @@ func visibleHealth(rights *access.Rights, all *client.HealthStatus) *client.Heal
 	}
 	part := &client.HealthStatus{
 		Status: all.Status, Message: all.Message, IsRaftLeader: all.IsRaftLeader, RaftLeaderAddress: all.RaftLeaderAddress,
-		RaftTerm: all.RaftTerm, Uptime: all.Uptime, LastHealthCheckAt: all.LastHealthCheckAt, PauseLeft: all.PauseLeft,
+		RaftTerm: all.RaftTerm, Uptime: all.Uptime, LastHealthCheckAt: all.LastHealthCheckAt, PauseLeft: all.PauseLeft, Warning: all.Warning,
 	}
 	if c := all.Conditions; c != nil {
 		part.Conditions = &client.Conditions{Transition: c.Transition, TakeoverIn: c.TakeoverIn}

@@ -65,6 +65,13 @@ func TestHoldersOfASharedLock(t *testing.T) {
 	}
 }
 
+func TestEveryViewerSeesTheWarningOfAHealthMessage(t *testing.T) {
+	all := client.HealthStatus{Message: "serving; x", Warning: "x"}
+	if got := visibleHealth(nil, &all); *got != all {
+		t.Errorf("%+v", got)
+	}
+}
+
 func TestEveryViewerSeesATransitionButNoOtherCondition(t *testing.T) {
 	all := &client.Conditions{Transition: "leaving", TakeoverIn: 5, TwoClusters: "x", PendingChange: "x", ArbiterFailure: "x", PlannedChange: "x", MandateLeft: 1, Paired: true}
 	got := visibleHealth(nil, &client.HealthStatus{Conditions: all}).Conditions

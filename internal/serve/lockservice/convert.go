@@ -219,7 +219,7 @@ func health(h *client.HealthStatus) *pb.HealthStatus {
 		RaftLeaderAddress: h.RaftLeaderAddress, RaftTerm: h.RaftTerm, RaftLastApplied: h.RaftLastApplied,
 		CurrentActiveLocks: h.CurrentActiveLocks, CurrentTotalWaiters: h.CurrentTotalWaiters,
 		Uptime: durationpb.New(h.Uptime), LastHealthCheckAt: wallTime(h.LastHealthCheckAt), Conditions: conditions(h.Conditions),
-		PauseLeft: pauseLeft,
+		PauseLeft: pauseLeft, Warning: h.Warning,
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -55,9 +55,9 @@ func (s *Service) addProblem(health *client.HealthStatus) {
 	}
 	switch text, fatal := s.cfg.Problem(); {
 	case fatal && health.Status == client.HealthStatusServing:
-		health.Status, health.Message = client.HealthStatusNotServing, text
+		health.Status, health.Message, health.Warning = client.HealthStatusNotServing, text, ""
 	case text != "":
-		health.Message += "; " + text
+		health.Message, health.Warning = statustext.Join(health.Message, text), statustext.Join(health.Warning, text)
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *Service) ServeHealth(w http.ResponseWriter, r *http.Request, probe Prob
 	case passes && probe == Ready:
 		found.Message = "ready"
 	case passes && probe == Grants && found.PauseLeft > 0:
-		passes, found.Message = false, strings.TrimPrefix(found.Message, "serving; ")
+		passes, found.Message = false, found.Warning
 	}
 	if !passes {
 		w.WriteHeader(http.StatusServiceUnavailable)

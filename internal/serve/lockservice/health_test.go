@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/connlimit"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -136,6 +137,19 @@ func TestWatcherHearsOfAChangeThatAnotherSawFirst(t *testing.T) {
 			synctest.Wait()
 		}
 	})
+}
+
+func TestProblemOfTheHostIsAWarningUnlessItIsFatal(t *testing.T) {
+	for fatal, want := range map[bool]string{false: "a certificate expires", true: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			problem := func() (string, bool) { return "a certificate expires", fatal }
+			d := openDesk(t, lockservice.Config{Backend: &countedHealth{}, Cluster: none, Leader: nobody, Problem: problem})
+			got, err := pb.NewRaftLockClient(d.conn).Health(within(t), &pb.HealthRequest{})
+			if err != nil || got.GetHealthInfo().GetWarning() != want || got.GetMessage() != "a certificate expires" {
+				t.Errorf("fatal is %t, and the health is %v: %v", fatal, got, err)
+			}
+		})
+	}
 }
 
 // stuckHealth is a member that does not answer once it is stuck.

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"go.etcd.io/raft/v3"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
@@ -128,9 +128,9 @@ func (c *Backend) lookFor[T any](ctx context.Context, op string, see func(*repli
 
 // notStarted is the health of a member that waits for its first start.
 func (m *Member) notStarted(why string) *client.HealthStatus {
-	now := m.life.Clock.Now()
+	now, warning := m.life.Clock.Now(), statustext.Join(m.suspects()...)
 	return &client.HealthStatus{
-		Status: client.HealthStatusNotServing, Message: withNotes(why, m.suspects()), Uptime: now.Sub(m.started), LastHealthCheckAt: now,
+		Status: client.HealthStatusNotServing, Message: statustext.Join(why, warning), Warning: warning, Uptime: now.Sub(m.started), LastHealthCheckAt: now,
 	}
 }
 
@@ -165,7 +165,8 @@ func (m *Member) health(r *replica.Replica) *client.HealthStatus {
 	if left, paused := r.Pause(); paused {
 		health.PauseLeft = max(left, time.Millisecond) // its expiry may not be applied yet
 	}
-	health.Message = withNotes(health.Message, append(pauseNote(r), m.suspects()...))
+	health.Warning = statustext.Join(append(pauseNote(r), m.suspects()...)...)
+	health.Message = statustext.Join(health.Message, health.Warning)
 	return health
 }
 
@@ -186,10 +187,6 @@ func (m *Member) suspects() []string {
 		}
 	}
 	return nil
-}
-
-func withNotes(message string, notes []string) string {
-	return strings.Join(append([]string{message}, notes...), "; ")
 }
 
 func (m *Member) notServing(st *replica.Status) string {

@@ -55,7 +55,8 @@ func (o *arbiterOutage) strikes(member string) bool {
 
 // explains reports whether a problem follows from the outage. o may be nil.
 func (o *arbiterOutage) explains(p verdict.Problem) bool {
-	return o.strikes(p.Member) && (p.Kind == verdict.ArbiterFailure || p.Kind == verdict.CannotServe || p.Kind == verdict.NoLeader)
+	isSymptom := p.Kind == verdict.ArbiterFailure || p.Kind == verdict.CannotServe || p.Kind == verdict.NoLeader
+	return isSymptom && o.strikes(p.Member)
 }
 
 // isTotal reports whether no voter can use the arbiter, or may still do so unseen. o may be nil.

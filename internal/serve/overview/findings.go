@@ -116,10 +116,16 @@ func (v *View) add(findings ...Finding) {
 	}
 }
 
+// explainsFailedReads reports whether a finding about the members already says why reads fail.
+func (v *View) explainsFailedReads(outage *arbiterOutage) bool {
+	isStoppedByArbiter := outage.strikes(v.Member) && (v.State == Down || outage.mandateLeft == 0)
+	isPlanned := v.isChanging() || v.wasChanging
+	return isStoppedByArbiter || isPlanned || v.isDownEverywhere()
+}
+
 // judgeLocks says nothing about the rows of a table that is out of date.
 func (v *View) judgeLocks(outage *arbiterOutage) {
-	// Then another finding says why reads fail.
-	isExplained := outage.strikes(v.Member) && (v.State == Down || outage.mandateLeft == 0) || v.isDownEverywhere() || v.isChanging() || v.wasChanging
+	isExplained := v.explainsFailedReads(outage)
 	if isExplained && v.History.failure != "" {
 		v.History.Notes = []string{"The history cannot be read now."}
 	}

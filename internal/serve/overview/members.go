@@ -55,7 +55,9 @@ func (v *View) judgeMembers(outage *arbiterOutage) {
 		v.add(outage.finding(outageLevel))
 	}
 	for _, m := range v.Members {
-		if m.Answers && m.Problem == "" && m.Transition == "" && m.Lag != nil && *m.Lag >= farBehind {
+		isSettled := m.Answers && m.Problem == "" && m.Transition == ""
+		isFarBehind := m.Lag != nil && *m.Lag >= farBehind
+		if isSettled && isFarBehind {
 			v.add(warning("%s is %d log entries behind the leader.", m.Name, *m.Lag).advise("Check its disk and network. This warning ends when it has caught up."))
 		}
 	}
@@ -104,12 +106,15 @@ func (v *View) isDownEverywhere() bool {
 	members := v.verdict.Members
 	allAnswer := len(members) > 1 && !slices.ContainsFunc(members, func(m *client.MemberStatus) bool { return !m.Answers })
 	isStuckHere := slices.ContainsFunc(v.verdict.Problems, func(p verdict.Problem) bool { return p.Kind == verdict.CannotServe && p.Grave && !p.Planned })
-	return isStuckHere && !slices.ContainsFunc(members, verdict.Serves) && (allAnswer || v.takeoverIn > 0)
+	noneServes := !slices.ContainsFunc(members, verdict.Serves)
+	knowsOfAll := allAnswer || v.takeoverIn > 0 // a countdown shows that the silent ones have no leader either
+	return isStuckHere && noneServes && knowsOfAll
 }
 
 // repeatsOutage reports whether the problem of the member that was asked says the same.
 func (v *View) repeatsOutage(p verdict.Problem) bool {
-	return (p.Kind == verdict.NoLeader || p.Kind == verdict.CannotServe && !p.Grave) && v.isDownEverywhere()
+	isStuckElsewhere := p.Kind == verdict.CannotServe && !p.Grave
+	return (p.Kind == verdict.NoLeader || isStuckElsewhere) && v.isDownEverywhere()
 }
 
 // plannedChange replaces all that the members say about it.

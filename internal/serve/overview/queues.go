@@ -39,7 +39,8 @@ type queue struct {
 func (q *queue) isStuck() bool { return q.blocked >= longWait }
 
 func (q *queue) isLong() bool {
-	return q.longestWait >= longWait || contenders(q.LockInfo) >= longQueue && !q.moves
+	pilesUp := contenders(q.LockInfo) >= longQueue && !q.moves
+	return q.longestWait >= longWait || pilesUp
 }
 
 // queues are all that the verdict needs of the locks. To read them costs nothing for a lock that nobody waits for.
@@ -153,7 +154,8 @@ func queueOf(info *client.LockInfo, b *pb.Blockage, now time.Time) queue {
 		q.blocked = now.Sub(since)
 	}
 	// The oldest grant may be another share by now, which has also kept these callers waiting.
-	if b != nil && (b.Token == info.Version || info.AcquiredAt.Before(b.Until.AsTime())) {
+	isToBlame := b != nil && (b.Token == info.Version || info.AcquiredAt.Before(b.Until.AsTime()))
+	if isToBlame {
 		until := b.Until.AsTime()
 		if contenders(info) > 0 {
 			until = now

@@ -126,7 +126,8 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 			Disk: m.DiskLatency.Seconds(), Version: m.Version, Transition: verdict.Transition(m),
 		}
 		// A leader that has never heard from a member counts its whole log, which begins at a huge index.
-		isUnheard := m.Lag >= hugeLag || !m.Answers && status.RaftStatus != nil && m.Lag >= status.RaftStatus.CommitIndex
+		lacksWholeLog := status.RaftStatus != nil && m.Lag >= status.RaftStatus.CommitIndex
+		isUnheard := m.Lag >= hugeLag || !m.Answers && lacksWholeLog
 		if m.LagKnown && !isUnheard {
 			member.Lag = &m.Lag
 		}

@@ -176,13 +176,15 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 
 // addNotes leaves out the warnings that repeat a condition. secondCluster tells of two clusters.
 func (v *Verdict) addNotes(m *client.MemberStatus, c *client.Conditions) {
+	isStarting := c.Transition != "" && m.Problem != ""
 	for _, text := range m.Warnings {
 		repeatsArbiter := c.ArbiterFailure != "" && strings.Contains(text, c.ArbiterFailure)
 		if repeatsArbiter || text == c.TwoClusters || text == c.PendingChange {
 			continue
 		}
 		kind := KindOf(text)
-		isPlanned := kind == Changing && c.PlannedChange != "" || c.Transition == statustext.Leaving || c.Transition != "" && m.Problem != ""
+		tellsOfPlan := kind == Changing && c.PlannedChange != ""
+		isPlanned := tellsOfPlan || isLeaving(m) || isStarting
 		v.Notes = append(v.Notes, Note{Kind: kind, Member: m.Name, Text: text, Planned: isPlanned})
 	}
 }

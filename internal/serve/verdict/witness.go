@@ -34,7 +34,9 @@ func accountOf(w Witness) account {
 	}
 	for _, m := range a.members {
 		tooOld := m.Answers && m.Role == "" && m.Problem == "" // to tell its role
-		if m.Name == a.named && (m.Role == roleLeader || tooOld) || m.Role == roleLeader && a.leader == "" {
+		isNamedLeader := m.Name == a.named && (m.Role == roleLeader || tooOld)
+		isFirstLeader := m.Role == roleLeader && a.leader == ""
+		if isNamedLeader || isFirstLeader {
 			a.leader = m.Name
 		}
 	}

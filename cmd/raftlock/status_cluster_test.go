@@ -16,6 +16,8 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/statustext"
+	"github.com/raftlock/raftlock/internal/serve/verdict"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -84,7 +86,6 @@ func openWithArbiter(t *testing.T, count int) (flags []string, members []*embed.
 	return []string{"--secret-file=" + file, "--endpoints=" + strings.Join(join, ",")}, members
 }
 
-// The verdict reads both facts from the texts of a status.
 func TestStatusOfAPairWithAnArbiter(t *testing.T) {
 	t.Parallel()
 	flags, _ := openWithArbiter(t, 2)
@@ -93,6 +94,23 @@ func TestStatusOfAPairWithAnArbiter(t *testing.T) {
 		var out strings.Builder
 		return run(t.Context(), append([]string{"top", "--once", "--json"}, flags...), &out, &out) == 0 && strings.Contains(out.String(), `"mandate_left_seconds"`)
 	})
+}
+
+func TestClusterStatusTellsAPlannedChangeFromAProblem(t *testing.T) {
+	const calm = "No action is needed, but stop no voter"
+	leaving := &client.MemberStatus{Name: "n4", Conditions: &client.Conditions{Transition: statustext.Leaving}}
+	for want, silent := range map[string][]*client.MemberStatus{
+		"PLANNED CHANGE: n4 does not answer\n" + calm:                      {leaving},
+		"PROBLEM: n4 does not answer\nPROBLEM: n5 does not answer\nVoters": {leaving, {Name: "n5"}},
+	} {
+		serving := []*client.MemberStatus{{Name: "n1", Role: "Leader", Answers: true}, {Name: "n2", Role: "Follower", Answers: true}, {Name: "n3", Role: "Follower", Answers: true}}
+		v := viewOf(new(verdict.Judge(verdict.Witness{Status: &client.ClusterStatus{Members: append(serving, silent...)}})))
+		var out strings.Builder
+		noError(t, v.print(&out))
+		if v.Healthy || v.Planned != (len(silent) == 1) || !strings.Contains(out.String(), want) {
+			t.Errorf("want %q, but %+v prints\n%s", want, v, &out)
+		}
+	}
 }
 
 func TestClusterStatusOfFixedMembers(t *testing.T) {

@@ -53,7 +53,7 @@ func judge(c Cluster, t Table, h History) View {
 		if c.RateLimited() {
 			level = Warning
 		}
-		v.add(Finding{Level: level, Text: "The status cannot be read: " + c.StatusError}.advise("If that lasts, ask another instance."))
+		v.add(Finding{Level: level, Text: "The status cannot be read: " + c.StatusError}.advise("If that lasts, ask another instance. This ends when the status can be read again."))
 		v.Summary = "The state of the cluster is unknown"
 		return v
 	}
@@ -136,7 +136,8 @@ func (v *View) judgeLocks(outage *arbiterOutage) {
 		return
 	}
 	if failure := v.History.failure; failure != "" && !isExplained {
-		v.add(warning("%s", failure).advise("Recent events are missing, and this check misses deadlocks, and stuck locks whose callers give up. If that lasts, ask another instance."))
+		v.add(warning("%s", failure).advise("Recent events are missing, and this check misses deadlocks, and stuck locks whose callers give up. " +
+			"If that lasts, ask another instance. This warning ends when the history can be read again."))
 	}
 	for _, d := range v.History.Deadlocks {
 		f := warning("%s", d.Text).advise("This warning ends when one of these holders releases its lock or stops waiting.") // the text says what to do

@@ -57,22 +57,23 @@ func readJobs(ctx context.Context, from Source, s search) (j jobs, _ error) {
 }
 
 func judgeJob(job jobrecord.Status) (f Finding, found bool) {
-	const rename = "Give each job its own name."
+	const rename = "Give each job its own name. This warning ends once the job has run for a while without the other."
 	advice := "Its row has the earlier attempts. Fix the cause, and the next success ends this warning."
 	switch {
 	case job.Ahead > 0:
 		f = warning(`The record of the job "%s" is %s in the future, so the job does not run.`, job.Name, Span(job.Ahead))
-		advice = "Correct the clocks, and run raftlock job delete."
+		advice = "Correct the clocks, and run raftlock job delete. This warning ends when the record is deleted, or its time has come."
 	case !job.GaveUp.IsZero():
 		f = warning(`The job "%s" has given up its run of %s.%s`, job.Name, job.GaveUp.UTC().Format(time.DateTime+" MST"), lastError(job))
-		advice = "Fix the cause, and repeat that run with raftlock job run."
+		advice = "Fix the cause, and repeat that run with raftlock job run. The next success ends this warning."
 	case job.FailuresInARow >= manyFailures && !job.Paused:
 		f = warning(`The job "%s" has failed %d times in a row.%s`, job.Name, job.FailuresInARow, lastError(job))
 	case job.FailuresInARow > 0 && hasFailedByHand(job):
 		f = warning(`A manual run of the job "%s" has failed.%s`, job.Name, lastError(job))
 	case job.Overdue > lateJob:
 		f = warning(`The job "%s" is overdue by %s.%s`, job.Name, Span(job.Overdue), lastError(job))
-		advice = "Check that an instance runs it, and that its last attempt does not hang. If the job is retired, run raftlock job delete."
+		advice = "Check that an instance runs it, and that its last attempt does not hang. If the job is retired, run raftlock job delete. " +
+			"This warning ends when the job has caught up, or is deleted."
 	case job.OtherSchedule != "":
 		f = warning(`Two jobs seem to share the name "%s": its expressions "%s" and "%s" keep alternating.`, job.Name, job.Schedule, job.OtherSchedule)
 		advice = rename

@@ -2,11 +2,13 @@ package overview_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -106,6 +108,34 @@ func TestLostQuorumIsOneFindingAndItsTakeoverIsInformation(t *testing.T) {
 		time.Sleep(4 * time.Minute)
 		if v = overview.Read(t.Context(), all[2].Client(), ""); v.State != overview.OK || !finds(v, "because the quorum was lost") || !finds(v, "ends an hour after") || len(v.Members[0].Warnings) > 0 {
 			t.Errorf("%s: %v %+v", v.State, v.Findings, v.Members)
+		}
+	})
+}
+
+func TestManyLongTTLsAreInformationThatEnds(t *testing.T) {
+	inDeployment(t, 1, func(t *testing.T, d *testcluster.Deployment) {
+		locks := d.Instances()[0].Client()
+		var releases []*client.ReleaseRequest
+		for i := range 40 {
+			res, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: fmt.Sprint(i), ClientID: "web", TTL: 2 * time.Minute})
+			if err != nil {
+				t.Fatal(err)
+			}
+			releases = append(releases, &client.ReleaseRequest{LockID: res.Lock.LockID, ClientID: "web", Version: res.Lock.Version})
+		}
+		time.Sleep(30 * time.Second)
+		const note = "more than 32 locks have a long TTL"
+		if v := overview.Read(t.Context(), locks, ""); v.State != overview.OK || !finds(v, note) || !finds(v, "DefaultTTL") || len(v.Members[0].Warnings) > 0 {
+			t.Errorf("%s: %v %+v", v.State, v.Findings, v.Members)
+		}
+		for _, req := range releases {
+			if _, err := locks.Release(t.Context(), req); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(7 * time.Minute)
+		if v := overview.Read(t.Context(), locks, ""); v.State != overview.OK || finds(v, note) {
+			t.Errorf("after their release: %s: %v", v.State, v.Findings)
 		}
 	})
 }

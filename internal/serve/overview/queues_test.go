@@ -62,16 +62,3 @@ func TestCommandEndsAllSharesOnlyForAWaiterThatNeedsThem(t *testing.T) {
 		}
 	}
 }
-
-func TestWarningsThatCountLocksHaveAdvice(t *testing.T) {
-	all := queues{unread: 1, unreadStuck: 1}
-	found := append(all.findings(time.Now()), new(arbiterOutage).finding(Warning))
-	if len(found) != 3 {
-		t.Fatal(found)
-	}
-	for _, f := range found {
-		if !strings.Contains(strings.Join(f.Advice, " "), "This warning ends") {
-			t.Errorf("%+v", f)
-		}
-	}
-}

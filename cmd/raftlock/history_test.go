@@ -161,4 +161,9 @@ func TestLongHistoryInABrowser(t *testing.T) {
 			b.screenshot(filepath.Join(*screenshots, name+".png"))
 		}
 	}
+
+	t.Log("a search for a lock without contention does not deny the waits for others")
+	b.eval(`document.querySelector("#search").focus()`)
+	b.call("Input.insertText", object{"text": "backup"}, nil)
+	b.await("#counted", "no contended lock matches since")
 }

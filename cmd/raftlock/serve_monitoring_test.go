@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -112,13 +113,12 @@ func (b *browser) call(method string, params object, result any) {
 	noError(b.t, err)
 	noError(b.t, b.pipe.SetReadDeadline(time.Now().Add(patience)))
 	for {
-		text, err := b.answers.ReadBytes(0)
-		noError(b.t, err)
+		text := b.receive()
 		var answer struct {
 			ID            int
 			Result, Error json.RawMessage
 		}
-		noError(b.t, json.Unmarshal(text[:len(text)-1], &answer))
+		noError(b.t, json.Unmarshal(text, &answer))
 		switch {
 		case answer.ID != b.lastID:
 			b.events = append(b.events, string(text))
@@ -129,6 +129,25 @@ func (b *browser) call(method string, params object, result any) {
 			noError(b.t, json.Unmarshal(answer.Result, result))
 		}
 		return
+	}
+}
+
+func (b *browser) receive() []byte {
+	b.t.Helper()
+	text, err := b.answers.ReadBytes(0)
+	noError(b.t, err)
+	return text[:len(text)-1]
+}
+
+// follow clicks a link to another document, and waits until that has replaced this one. Chromium fails
+// a question that the replacement interrupts.
+func (b *browser) follow(link string) {
+	b.t.Helper()
+	before := len(b.events)
+	b.click(link)
+	isNavigation := func(event string) bool { return strings.Contains(event, `"method":"Page.frameNavigated"`) }
+	for !slices.ContainsFunc(b.events[before:], isNavigation) {
+		b.events = append(b.events, string(b.receive()))
 	}
 }
 
@@ -307,8 +326,10 @@ func TestLongPageInABrowser(t *testing.T) {
 	t.Log("a release by keyboard")
 	b.eval(`window.prompt = () => "it hangs"`)
 	b.press("Tab", 9, "")
+	b.eval(`(document.body.style.paddingBottom = "200vh", scrollTo(0, document.body.scrollHeight))`) // as far down as in a long table
 	b.press("Enter", 13, "\r")
 	shows("#outcome", `Released "payroll"`)
+	b.awaitInSight("#outcome")
 	shows("#empty", "No held lock matches")
 	checkNoErrorAndNoOtherOrigin(t, b, "http://"+c.http["n2"]+"/")
 
@@ -351,7 +372,7 @@ func checkNoErrorAndNoOtherOrigin(t *testing.T, b *browser, origin string) {
 			Method string
 			Params struct{ Request struct{ URL string } }
 		}
-		noError(t, json.Unmarshal([]byte(strings.TrimSuffix(text, "\x00")), &event))
+		noError(t, json.Unmarshal([]byte(text), &event))
 		url := event.Params.Request.URL
 		switch {
 		case event.Method == "Runtime.exceptionThrown", event.Method == "Log.entryAdded" && strings.Contains(text, `"security"`):

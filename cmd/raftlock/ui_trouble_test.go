@@ -86,6 +86,38 @@ func (b *browser) awaitTrue(expression string) {
 	testwait.Until(b.t, patience, pagePoll, expression, func() bool { return b.eval(expression) == "true" })
 }
 
+// awaitInSight waits until an element begins on the screen, and not behind the navigation.
+func (b *browser) awaitInSight(selector string) {
+	b.t.Helper()
+	b.awaitTrue(`((box) => box.top >= document.querySelector("nav").getBoundingClientRect().bottom && box.top < innerHeight)(document.querySelector('` + selector + `').getBoundingClientRect())`)
+}
+
+// copyCommand returns what the Copy button of the banner's command puts into the clipboard. It uses only the keyboard.
+func (b *browser) copyCommand() string {
+	b.t.Helper()
+	b.call("Browser.grantPermissions", object{"permissions": []string{"clipboardReadWrite", "clipboardSanitizedWrite"}}, nil)
+	b.call("Emulation.setFocusEmulationEnabled", object{"enabled": true}, nil)
+	// The pause keeps the findings in their places. The button has its other labels for only 3 s, so they are recorded.
+	const findCommand = `(window.command = document.querySelector(".command:not([hidden])"))`
+	b.awaitTrue(findCommand + ` && (document.querySelector("#pause").click(), true)`)
+	defer b.click("#pause")
+	b.eval(findCommand + `.parentElement.querySelector("a").focus()`)
+	b.eval(`(window.labels = [], new MutationObserver(() => labels.push(command.querySelector(".copy").textContent)).observe(command, {subtree: true, childList: true}))`)
+	for _, next := range []string{"code", ".copy"} {
+		b.press("Tab", 9, "")
+		b.awaitTrue(`document.activeElement === command.querySelector("` + next + `")`)
+	}
+	b.press("Enter", 13, "\r")
+	b.awaitTrue(`labels.includes("Copied")`)
+	b.eval(`navigator.clipboard.readText().then((text) => { window.copied = text })`)
+	b.awaitTrue(`window.copied === command.querySelector("code").innerText`)
+
+	b.eval(`(getSelection().removeAllRanges(), Object.defineProperty(navigator, "clipboard", {value: undefined}))`) // as without HTTPS
+	b.press("Enter", 13, "\r")
+	b.awaitTrue(`labels.some((label) => label.startsWith("Selected")) && getSelection().toString() === copied`)
+	return b.eval("copied")
+}
+
 // awaitOld waits until the page has the last known data, greyed and with its time.
 func (b *browser) awaitOld() {
 	b.t.Helper()
@@ -201,19 +233,16 @@ func TestLongStuckLockAmongThousandsIsFoundAndFreed(t *testing.T) {
 	}
 
 	t.Log("links lead to rows and sections, and nothing needs a pointer")
-	inSight := func(selector string) {
-		b.awaitTrue(`((box) => box.top >= document.querySelector("nav").getBoundingClientRect().bottom && box.top < innerHeight)(document.querySelector('` + selector + `').getBoundingClientRect())`)
-	}
-	b.click("#findings a")
-	inSight("tr.stuck:target")
+	b.click(`#findings a[href^="#lock-zoe"]`)
+	b.awaitInSight("tr.stuck:target")
 	b.click(`nav a[href="#scheduled"]`)
-	inSight("#jobs-title")
+	b.awaitInSight("#jobs-title")
 	b.click("#jobs summary")
 	b.await("#jobs .attempts", "no space left")
 	b.awaitTrue(`document.querySelector("[title]") === null && document.documentElement.scrollWidth === 390`)
 
 	t.Log("the page's command frees the lock")
-	shell := exec.Command("sh", "-c", `raftlock() { printf '%s\n' "$@"; }; `+b.eval(`document.querySelector("#findings code").innerText`))
+	shell := exec.Command("sh", "-c", `raftlock() { printf '%s\n' "$@"; }; `+b.copyCommand())
 	words, err := shell.Output()
 	noError(t, err)
 	var out strings.Builder
@@ -225,8 +254,10 @@ func TestLongStuckLockAmongThousandsIsFoundAndFreed(t *testing.T) {
 	t.Log("a link names the other waiters")
 	b.call("Page.navigate", object{"url": "http://" + c.http["n2"]}, nil)
 	b.await("#events", "Forced release")
-	b.click("#lock-busy .more-waiters")
+	b.await("#lock-busy .more-waiters", "and 2 more")
+	b.follow("#lock-busy .more-waiters")
 	b.awaitTrue(`document.querySelectorAll("#lock-busy .queue li").length === 12`)
+	b.awaitInSight("#lock-busy")
 }
 
 // TestLongScreenshots makes the pictures of the monitoring guide, and others to look at.

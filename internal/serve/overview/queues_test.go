@@ -62,3 +62,15 @@ func TestCommandEndsAllSharesOnlyForAWaiterThatNeedsThem(t *testing.T) {
 		}
 	}
 }
+
+// The history learns that the oldest share has ended only a moment after the listing shows it.
+func TestBlockageCountsForEachGrantThatWasHeldDuringIt(t *testing.T) {
+	now := time.Now()
+	b := &pb.Blockage{Token: 1, Since: timestamppb.New(now.Add(-time.Minute)), Until: timestamppb.New(now.Add(-2 * time.Second)), GaveUp: 3}
+	for heldFor, isToBlame := range map[time.Duration]bool{time.Hour: true, time.Second: false} {
+		q := queueOf(&client.LockInfo{Version: 2, AcquiredAt: now.Add(-heldFor)}, b, now)
+		if q.isStuck() != isToBlame || (q.gaveUp == 3) != isToBlame {
+			t.Errorf("another grant that is %v old: %+v", heldFor, q)
+		}
+	}
+}

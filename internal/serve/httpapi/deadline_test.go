@@ -31,7 +31,7 @@ func TestWithoutAMajorityTheAnswerComesSoonAfterTheWait(t *testing.T) {
 	}
 }
 
-func TestAnswerDuringAPauseOfAllLocksNamesThePause(t *testing.T) {
+func TestAnswerDuringAPauseOfAllLocksIsInTimeAndNamesThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{InitPause: time.Hour})
 		first, others := d.Start(""), []*testcluster.Instance{d.Start(""), d.Start("")}
@@ -44,6 +44,11 @@ func TestAnswerDuringAPauseOfAllLocksNamesThePause(t *testing.T) {
 		detail := a.want(503, 0, "acquire", try)["detail"].(string)
 		if !strings.Contains(detail, "grants nothing for another 59m") || strings.Contains(detail, "majority") || strings.Contains(detail, "another instance") {
 			t.Errorf("with a majority: %s", detail)
+		}
+		sent := time.Now()
+		detail = a.want(503, 0, "acquire", `{"lock": "a", "wait": "1s"}`)["detail"].(string)
+		if took := time.Since(sent); took > 3*time.Second || !strings.Contains(detail, "grants nothing for another 59m") {
+			t.Errorf("after %v of a wait of 1s: %s", took, detail)
 		}
 		d.Kill(others...)
 		if detail := a.want(503, 0, "acquire", try)["detail"].(string); !strings.Contains(detail, "may have no majority") {

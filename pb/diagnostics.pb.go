@@ -319,7 +319,9 @@ type Blockage struct {
 	// How many waits have timed out or were cancelled.
 	GaveUp int64 `protobuf:"varint,5,opt,name=gave_up,json=gaveUp,proto3" json:"gave_up,omitempty"`
 	// The last few clients that have given up, the latest first.
-	Callers       []string `protobuf:"bytes,6,rep,name=callers,proto3" json:"callers,omitempty"`
+	Callers []string `protobuf:"bytes,6,rep,name=callers,proto3" json:"callers,omitempty"`
+	// One of these waits has needed the whole lock, so the end of one share among several does not help.
+	Exclusive     bool `protobuf:"varint,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +396,13 @@ func (x *Blockage) GetCallers() []string {
 		return x.Callers
 	}
 	return nil
+}
+
+func (x *Blockage) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
+	}
+	return false
 }
 
 // Contention summarizes the completed waits for one lock, excluding standbys.
@@ -1037,14 +1046,15 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\tdeadlocks\x18\x05 \x03(\v2\x12.raftlock.DeadlockR\tdeadlocks\x12\x14\n" +
 	"\x05notes\x18\x06 \x03(\tR\x05notes\x120\n" +
 	"\tblockages\x18\a \x03(\v2\x12.raftlock.BlockageR\tblockages\x12P\n" +
-	"\x16expiries_dropped_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x14expiriesDroppedUntil\"\xd0\x01\n" +
+	"\x16expiries_dropped_until\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x14expiriesDroppedUntil\"\xee\x01\n" +
 	"\bBlockage\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\x03R\x05token\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x17\n" +
 	"\agave_up\x18\x05 \x01(\x03R\x06gaveUp\x12\x18\n" +
-	"\acallers\x18\x06 \x03(\tR\acallers\"\x8e\x03\n" +
+	"\acallers\x18\x06 \x03(\tR\acallers\x12\x1c\n" +
+	"\texclusive\x18\a \x01(\bR\texclusive\"\x8e\x03\n" +
 	"\n" +
 	"Contention\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +

@@ -33,6 +33,7 @@ type blockage struct {
 	gaveUp       int64
 	exclusive    bool     // a waiter has needed the whole lock
 	callers      []string // the last ones that have given up, the latest first
+	inherited    int64    // another member has counted the waits that ended until then
 }
 
 func (b *blockage) length() int64         { return b.until - b.since }
@@ -62,7 +63,7 @@ func (all *blockages) noteGivenUp(now int64, w *fsm.Wait, event *fsm.Event) {
 	lock := &event.Lock
 	began := max(now-w.Waited, lock.Acquired)
 	b := all.byLock[lock.ID]
-	if b == nil && !all.makeRoom(now) {
+	if b == nil && !all.makeRoom(now) || b != nil && now <= b.inherited {
 		return
 	}
 	hasChangedHands := b != nil && b.token != lock.Version && lock.Acquired >= b.until
@@ -99,7 +100,7 @@ func (r *Recorder) Blockages() (list []*pb.Blockage) {
 	for _, lock := range locks[:min(len(locks), diagnostics.MaxBlockages)] {
 		b := all[lock]
 		list = append(list, &pb.Blockage{
-			LockId: lock, Token: b.token, GaveUp: b.gaveUp, Callers: slices.Clone(b.callers),
+			LockId: lock, Token: b.token, GaveUp: b.gaveUp, Callers: slices.Clone(b.callers), Exclusive: b.exclusive,
 			Since: timestamppb.New(time.UnixMicro(b.since)), Until: timestamppb.New(time.UnixMicro(b.until)),
 		})
 	}

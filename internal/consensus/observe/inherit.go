@@ -9,16 +9,17 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// legacyBytes bounds the contention in a legacy, so that it fits into a peer's hello beside the events.
+// legacyBytes bounds the contention and the blockages in a legacy, so that it fits into a peer's hello beside the events.
 const legacyBytes = 256 << 10
 
 // Legacy is the history for a new member. Contended has a row for each lock and minute.
 func (r *Recorder) Legacy() *pb.History {
 	legacy, h := r.History(), &r.history
-	legacy.Contended, legacy.Notes = nil, nil
+	legacy.Contended, legacy.Notes, legacy.Blockages = nil, nil, r.Blockages()
 	h.Lock()
 	defer h.Unlock()
-	size, now := 0, legacy.Until.AsTime().UnixMicro()/minuteLong
+	size := proto.Size(&pb.History{Blockages: legacy.Blockages})
+	now := legacy.Until.AsTime().UnixMicro() / minuteLong
 	for number := now; number > now-minutes; number-- {
 		m := h.contention.slot(number)
 		if m.number != number {
@@ -52,6 +53,9 @@ func (r *Recorder) Inherit(legacy *pb.History) {
 			h.contention.inherit(row)
 		}
 	}
+	for _, b := range legacy.Blockages {
+		h.blockages.inherit(b)
+	}
 	h.inheritEvents(legacy.Events)
 	if until := legacy.ExpiriesDroppedUntil; until != nil {
 		h.expiries.noteDropped(until.AsTime())
@@ -73,6 +77,23 @@ func (c *contention) inherit(row *pb.Contention) {
 	m.locks[row.LockId] = &tally{
 		lock: row.LockId, holder: row.LongestHolder, waits: row.Waits, timedOut: row.TimedOut, cancelled: row.Cancelled,
 		total: row.TotalWait.AsDuration().Microseconds(), longest: row.LongestWait.AsDuration().Microseconds(), longestHold: row.LongestHold.AsDuration().Microseconds(),
+	}
+}
+
+// inherit keeps the member's own blockage if that is of a later grant, or if it has seen all of it.
+func (all *blockages) inherit(theirs *pb.Blockage) {
+	since, until := theirs.Since.AsTime().UnixMicro(), theirs.Until.AsTime().UnixMicro()
+	own := all.byLock[theirs.LockId]
+	switch {
+	case own == nil && !all.makeRoom(until):
+	case own != nil && (own.token > theirs.Token || own.since <= since):
+	case own != nil && own.until > until: // the other member lags
+		own.since, own.gaveUp, own.exclusive = since, max(own.gaveUp, theirs.GaveUp+1), own.exclusive || theirs.Exclusive
+	default:
+		all.byLock[theirs.LockId] = &blockage{
+			token: theirs.Token, since: since, until: until, inherited: until,
+			gaveUp: theirs.GaveUp, exclusive: theirs.Exclusive, callers: theirs.Callers,
+		}
 	}
 }
 

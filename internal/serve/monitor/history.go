@@ -45,7 +45,11 @@ func (m *Monitor) currentReading() *reading {
 	}
 	r := &reading{begun: now, done: make(chan struct{})}
 	m.reading = r
+	inherited := m.inherited
 	m.cfg.Life.Go("read the history", func() {
+		if inherited != nil { // before that, a stuck lock would look fine
+			<-inherited
+		}
 		r.history = m.read()
 		r.history.Blockages = m.cfg.Recorder.Blockages() // every member derives them from the log
 		close(r.done)
@@ -69,8 +73,17 @@ func (m *Monitor) read() *pb.History {
 }
 
 // Inherit makes a new member fetch the history from another one, so that it outlasts a rollout. Only the first call counts.
+// GetHistory waits for its end.
 func (m *Monitor) Inherit() {
-	m.inheriting.Do(func() { m.cfg.Life.Go("inherit the history", m.inherit) })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.inherited != nil {
+		return
+	}
+	done := make(chan struct{})
+	if m.cfg.Life.Go("inherit the history", func() { defer close(done); m.inherit() }) {
+		m.inherited = done
+	}
 }
 
 // inherit takes the longest history. It asks all members at once, because one may be about to stop.

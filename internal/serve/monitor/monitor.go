@@ -46,9 +46,8 @@ type Config struct {
 
 // Monitor has a goroutine while it has waits to watch, or news to pass on. Its methods may be called concurrently.
 type Monitor struct {
-	cfg        Config
-	logs       loglimit.Limiter
-	inheriting sync.Once
+	cfg  Config
+	logs loglimit.Limiter
 
 	mu        sync.Mutex
 	running   bool
@@ -57,6 +56,7 @@ type Monitor struct {
 	losses    []*pb.Loss     // for the other members
 	events    []*pb.Event    // likewise
 	reading   *reading       // the last one
+	inherited chan struct{}  // nil before Inherit, and closed when that has ended
 }
 
 // New returns a monitor. It starts nothing.

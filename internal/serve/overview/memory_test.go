@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -78,6 +79,35 @@ func TestFrozenLeaderSaysWhyItsLockExpired(t *testing.T) {
 		<-done
 		if events := eventsAt(t, byRole(d)[0], "expiry"); len(events) != 1 || strings.Contains(events[0].Reason, "has not said why") {
 			t.Errorf("%+v", events)
+		}
+	})
+}
+
+func TestStuckLockStaysAWarningThroughARollout(t *testing.T) {
+	inDeployment(t, 3, func(t *testing.T, d *testcluster.Deployment) {
+		locks := d.Dial()
+		ctx, cancel := context.WithCancel(t.Context())
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		defer cancel()
+		callers.Go(func() { do("a", time.Hour)(ctx, locks) })
+		callers.Go(func() {
+			for sleep(ctx, time.Second); ctx.Err() == nil; sleep(ctx, 12*time.Second) {
+				do("a", 0, client.WithWait(3*time.Second), client.WithClientID("web"))(ctx, locks)
+			}
+		})
+		time.Sleep(50 * time.Second)
+		expectWarning := func(at *testcluster.Instance) {
+			if v := overview.Read(ctx, at.Node().Client(), ""); !finds(v, `has held "a"`) || !finds(v, "gave up: web.") {
+				t.Errorf("at %s: %v", at.Name(), v.Findings)
+			}
+		}
+		for _, old := range d.Instances() {
+			expectWarning(old)
+			expectWarning(d.Replace(old))
+		}
+		for _, i := range d.Instances() {
+			expectWarning(i)
 		}
 	})
 }

@@ -45,15 +45,26 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 
 		var cluster Cluster
 		var table Table
+		var clusterIsOlder bool // than the failure of a listing or of the history, which a planned change may explain
 		for {
 			select {
 			case cluster = <-clusters:
+				clusterIsOlder = false
 			case next := <-tables:
 				table = next.orElse(table)
 			case <-ctx.Done():
 			}
-			complete := cluster.Members != nil && table.Locks != nil
-			if ctx.Err() != nil || complete && !yield(judge(cluster, table, history.get())) {
+			if ctx.Err() != nil {
+				return
+			}
+			if cluster.Members == nil || table.Locks == nil {
+				continue
+			}
+			h := history.get()
+			clusterIsOlder = clusterIsOlder || table.LocksError == "" && h.failure == ""
+			judged := cluster
+			judged.wasChanging = cluster.wasChanging || clusterIsOlder
+			if !yield(judge(judged, table, h)) {
 				return
 			}
 		}
@@ -72,9 +83,8 @@ func (t Table) orElse(last Table) Table {
 
 func followCluster(ctx context.Context, from Source, out chan<- Cluster) {
 	var changedAt time.Time
-	for ; ; pause(ctx, refresh, nil) {
-		c := readCluster(ctx, from)
-		if c.isChanging() {
+	for c := (Cluster{}); ; pause(ctx, refresh, nil) {
+		if c = readCluster(ctx, from, &c); c.isChanging() {
 			changedAt = time.Now()
 		}
 		if c.wasChanging = time.Since(changedAt) < readLimit; !send(ctx, out, c) {

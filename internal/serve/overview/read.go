@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/grouprecord"
+	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
 
 // A view shows at most this much. A search finds the rest.
@@ -37,12 +38,36 @@ func Read(ctx context.Context, from Source, search string) View {
 	var listing sync.WaitGroup
 	listing.Go(func() { table = readTable(ctx, from, s, history.get) })
 	listing.Go(func() { history.readFirst(ctx, from, s) })
-	cluster := readCluster(ctx, from)
+	cluster := readCluster(ctx, from, &Cluster{})
 	listing.Wait()
 	return judge(cluster, table, history.get())
 }
 
-func readCluster(ctx context.Context, from Source) Cluster {
+// readCluster looks twice before it raises an alarm during a planned change. A status has reports of different
+// moments, and one that spans a step of the change can contradict itself. last is the reading before.
+func readCluster(ctx context.Context, from Source, last *Cluster) Cluster {
+	c := readStatus(ctx, from)
+	plannedAt := last.plannedAt
+	if c.showsPlan() {
+		plannedAt = time.Now()
+	}
+	if c.alarms() && !last.alarms() && time.Since(plannedAt) < readLimit {
+		pause(ctx, refresh, nil) // a member keeps its reports for less than that
+		c = readStatus(ctx, from)
+	}
+	c.plannedAt = plannedAt
+	return c
+}
+
+func (c *Cluster) showsPlan() bool {
+	return c.verdict.Transition != "" || slices.ContainsFunc(c.Members, func(m Member) bool { return m.Transition != "" })
+}
+
+func (c *Cluster) alarms() bool {
+	return c.StatusError != "" || slices.ContainsFunc(c.verdict.Problems, func(p verdict.Problem) bool { return !p.Planned })
+}
+
+func readStatus(ctx context.Context, from Source) Cluster {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
 	status, err := from.GetStatus(ctx, &client.GetStatusRequest{IncludeMembers: true})

@@ -55,6 +55,7 @@ type Cluster struct {
 	pauseLeft   time.Duration // see client.HealthStatus
 	takeoverIn  time.Duration // see client.Conditions
 	wasChanging bool          // the last listing or history may be from a planned change
+	plannedAt   time.Time     // when a reading last showed one
 }
 
 // RateLimited reports whether a limit caused StatusError. The cluster may be well.

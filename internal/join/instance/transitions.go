@@ -17,6 +17,9 @@ import (
 // seatedFor is how long a new voter still counts as joining. A status can have reports of that age.
 const seatedFor = 1500 * time.Millisecond
 
+// arbiterSearch is how long a new instance may need to find its cluster through the arbiter, or to found one.
+const arbiterSearch = 10 * time.Second
+
 // transitions is what the leaders' views have told about instances that come and go. It lets a status
 // tell a planned change from a failure. Its maps never change, so copies may share them.
 type transitions struct {
@@ -71,9 +74,12 @@ func isWithin(at time.Time, d time.Duration) bool { return !at.IsZero() && time.
 // transitionOf is Conditions.Transition of another member.
 func (k *knowledge) transitionOf(name string) string {
 	place, _ := k.view.Seat(name)
+	hasVanished := !k.transitions.heard[name].IsZero() && k.transitions.listed[name].IsZero()
 	switch {
 	case isWithin(k.transitions.closing[name], statustext.PlannedFor):
 		return statustext.Leaving
+	case hasVanished:
+		return ""
 	case !place.Voter, isWithin(k.transitions.seated[name], seatedFor): // the leader warns of a newcomer that takes long
 		return statustext.Joining
 	}
@@ -116,7 +122,11 @@ var failureReasons = []autopilot.Reason{autopilot.Dead, autopilot.Silent, autopi
 func (in *Instance) ownTransition(k *knowledge) string {
 	age := time.Since(in.started)
 	isNew := age < seatedFor || !chans.IsClosed(in.ready) && age < statustext.PlannedFor
-	mayFindLeader := in.hasLeader(k) || age < in.reportTimeout() && k.arbiter.Failure() == nil
+	search := in.reportTimeout()
+	if in.cfg.Arbiter != nil {
+		search = in.stretch(arbiterSearch)
+	}
+	mayFindLeader := in.hasLeader(k) || age < search && k.arbiter.Failure() == nil
 	switch {
 	case in.Err() != nil: // such as a broken disk
 		return ""

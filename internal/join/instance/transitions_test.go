@@ -183,3 +183,22 @@ func TestWarningOfAChangeComesWithItsConditions(t *testing.T) {
 		streams.Wait()
 	})
 }
+
+func TestNewcomerIsJoiningWhileItMayStillFindItsCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, store := newSite(t, "a", "b"), new(arbitertest.Memory)
+		adjust := func(cfg *Config) { cfg.Ephemeral, cfg.Arbiter = true, store }
+		var streams sync.WaitGroup
+		first := s.start("a", adjust)
+		s.followPage(&streams, first) // the first start takes several seconds
+		<-first.Ready()
+		s.check(first.Close()) // without Leave, the record stays open as after a crash
+		streams.Wait()
+
+		newcomer := s.start("b", adjust)
+		time.Sleep(arbiterSearch + time.Second)
+		if v := viewOf(t.Context(), newcomer); v.State != overview.Down {
+			t.Errorf("in an outage: %s: %v", v.State, v.Findings)
+		}
+	})
+}

@@ -19,7 +19,7 @@ type View struct {
 	Seats         []autopilot.Seat `json:"seats"`
 	Instances     []census.Report  `json:"instances,omitempty"` // only members get them
 	Next          autopilot.Step   `json:"next"`
-	Last          autopilot.Step   `json:"-"` // the leader's last change, if that is recent
+	Last          autopilot.Step   `json:"-"` // the leader's last change after a failure, if that is recent
 	LeaderCloses  bool             `json:"-"` // from the report that has come with the view
 	Pause         time.Duration    `json:"pause_ns,omitempty"`
 	Missing       []string         `json:"missing,omitempty"`  // the voters that do not answer

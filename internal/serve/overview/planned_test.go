@@ -139,3 +139,29 @@ func TestManyLongTTLsAreInformationThatEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestDeadMemberIsNeverJoiningAndItsWarningOutlastsTheNextChange(t *testing.T) {
+	inDeployment(t, 3, func(t *testing.T, d *testcluster.Deployment) {
+		leader, dead := byRole(d)[0], byRole(d)[1]
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		var streams sync.WaitGroup
+		for phase := range 10 {
+			streams.Go(func() {
+				time.Sleep(time.Duration(phase) * 50 * time.Millisecond)
+				for v := range overview.Follow(ctx, leader.Client(), "") {
+					if finds(v, dead.Name()+" is joining") {
+						t.Errorf("%v", v.Findings)
+					}
+				}
+			})
+		}
+		d.Kill(dead)
+		streams.Wait()
+		<-d.StartEphemeral("").Ready()
+		time.Sleep(10 * time.Second)
+		if v := overview.Read(t.Context(), leader.Client(), ""); len(v.Members) != 3 || !finds(v, "because "+dead.Name()+" is dead") {
+			t.Errorf("after the replacement: %+v %v", v.Members, v.Findings)
+		}
+	})
+}

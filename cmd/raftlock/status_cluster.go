@@ -35,6 +35,9 @@ If the voters are permanently lost, shut their machines down, and recover. DURAT
 // arbiterAdvice replaces quorumAdvice if an instance cannot use the arbiter.
 const arbiterAdvice = `There is no leader, and the arbiter is unavailable. Repair the arbiter, and locks resume by themselves. Do not run a recovery.`
 
+// takeoverAdvice replaces quorumAdvice while an instance counts down to a takeover.
+const takeoverAdvice = `Locks return by themselves after the takeover, or sooner if the missing voters return with their data directories.`
+
 // clusterView is the result of status --cluster, as --json shows it.
 type clusterView struct {
 	Healthy          bool           `json:"healthy"`
@@ -45,7 +48,8 @@ type clusterView struct {
 	Planned          bool           `json:"planned,omitempty"` // all problems belong to a planned change
 	Instances        []instanceView `json:"instances,omitempty"`
 
-	arbiterFails bool
+	arbiterFails   bool
+	awaitsTakeover bool // the first problem says when
 }
 
 type instanceView struct {
@@ -124,8 +128,13 @@ func askWitness(ctx context.Context, cfg client.Config, t operator.Target) (verd
 
 func viewOf(judged *verdict.Verdict) clusterView {
 	v := clusterView{Healthy: judged.IsWell(), Leader: judged.Leader, Voters: judged.Voters, FailureTolerance: judged.FailureTolerance}
+	if v.awaitsTakeover = judged.TakeoverIn > 0 && judged.IsDownEverywhere(); v.awaitsTakeover {
+		v.Problems = []string{judged.Outage()}
+	}
 	for _, p := range judged.Problems {
-		v.Problems = append(v.Problems, p.Text)
+		if !v.awaitsTakeover || !judged.RepeatsOutage(p) {
+			v.Problems = append(v.Problems, p.Text)
+		}
 	}
 	v.arbiterFails = judged.ArbiterFails
 	v.Planned = len(v.Problems) > 0 && judged.Unknown == "" && !slices.ContainsFunc(judged.Problems, func(p verdict.Problem) bool { return !p.Planned })
@@ -148,12 +157,21 @@ func (v *clusterView) print(out io.Writer) error {
 	if v.Planned {
 		label = "PLANNED CHANGE: "
 	}
-	for _, problem := range v.Problems {
+	problems := v.Problems
+	if v.awaitsTakeover {
+		if _, err := fmt.Fprint(out, problems[0], "\n\n"); err != nil {
+			return err
+		}
+		problems = problems[1:]
+	}
+	for _, problem := range problems {
 		lines = append(lines, label+view.Harmless(autopilot.Reword(problem)))
 	}
 	switch {
 	case v.Planned:
 		lines = append(lines, "No action is needed, but stop no voter until this change is complete.")
+	case v.awaitsTakeover:
+		lines = append(lines, "", takeoverAdvice)
 	case v.Leader == "" && v.arbiterFails:
 		lines = append(lines, "", arbiterAdvice)
 	case v.Leader == "" && v.Voters > 0:

@@ -113,6 +113,21 @@ func TestClusterStatusTellsAPlannedChangeFromAProblem(t *testing.T) {
 	}
 }
 
+func TestClusterStatusLeadsWithATakeover(t *testing.T) {
+	const headline = "Locks do not work anywhere: an instance takes over in 1m17s"
+	v := viewOf(new(verdict.Judge(verdict.Witness{Status: &client.ClusterStatus{
+		RaftStatus: &client.RaftStatus{NodeID: "n3"}, Health: &client.HealthStatus{Conditions: &client.Conditions{TakeoverIn: 77 * time.Second}},
+		Members: []*client.MemberStatus{{Name: "n1"}, {Name: "n2"}, {Name: "n3", Role: "Candidate", Answers: true, Problem: "no leader is known"}},
+	}})))
+	var out strings.Builder
+	noError(t, v.print(&out))
+	text := out.String()
+	if !strings.HasPrefix(text, headline+"\n") || strings.Count(text, headline) != 1 || v.Problems[0] != headline || !strings.Contains(text, "PROBLEM: n1 does not answer") ||
+		strings.Contains(text, "Ask another member") || strings.Contains(text, "raftlock recover") {
+		t.Errorf("%q\n%s", v.Problems, text)
+	}
+}
+
 func TestClusterStatusOfFixedMembers(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, nil)

@@ -25,6 +25,9 @@ const (
 	NoReport    = "has not reported: it may run without Join"
 )
 
+// TakesOverIn precedes the countdown in the text of an instance that waits for a takeover.
+const TakesOverIn = "takes over in "
+
 // The values of client.Conditions.Transition.
 const (
 	Joining = "joining"

@@ -28,9 +28,12 @@ type State struct {
 	failure      error // of the last visit
 	failingSince time.Time
 	obstacle     error // to a takeover
+	obstacleAt   time.Time
 	// countedDownAt is its last visit at which it was about to take over.
 	countedDownAt time.Time
-	unreached     error // why the record's writer does not answer
+	// takeoverAt is the end of its countdown. It is zero once it has seen a renewal or a leader.
+	takeoverAt time.Time
+	unreached  error // why the record's writer does not answer
 
 	// A leader notes the locks that wait after a takeover, and the TTL for which all would wait if too many had long ones.
 	reserved map[string]time.Duration

@@ -51,21 +51,25 @@ func (a *Keeper) FailureCause(k *Self) string {
 	return string(cause)
 }
 
-// TakeoverIn is the rest of the instance's countdown to a takeover, or 0.
+// TakeoverIn is the rest of the instance's countdown to a takeover, or 0. It stays at a second during the takeover.
 func (a *Keeper) TakeoverIn(k *Self) time.Duration {
-	countdown, ok := errors.AsType[*mandate.Countdown](k.obstacle)
-	if !ok || countdown.Left == 0 || a.hasLeader(k) || k.failure != nil || !a.AwaitsTakeover() {
+	if k.takeoverAt.IsZero() || a.hasLeader(k) || a.arbiterFailure(k) != nil || !a.AwaitsTakeover() {
 		return 0
 	}
-	return max(countdown.Left-time.Since(k.countedDownAt), time.Second)
+	return max(time.Until(k.takeoverAt), time.Second)
 }
 
 // noteObstacle keeps what a takeover waits for.
 func (a *Keeper) noteObstacle(why error, countsDown bool) {
 	a.host.Update(func(k *Self) {
-		k.obstacle = why
-		if countsDown {
-			k.countedDownAt = time.Now()
+		k.obstacle, k.obstacleAt = why, time.Now()
+		if !countsDown {
+			k.takeoverAt = time.Time{}
+			return
+		}
+		k.countedDownAt = k.obstacleAt
+		if countdown, ok := errors.AsType[*mandate.Countdown](why); ok && countdown.Left > 0 {
+			k.takeoverAt = k.countedDownAt.Add(countdown.Left)
 		}
 	})
 }
@@ -139,9 +143,12 @@ func (a *Keeper) IsPaired(k *Self) bool {
 
 // Problem says why an instance with an arbiter has no leader.
 func (a *Keeper) Problem(k *Self) string {
+	countdown, isCountdown := k.obstacle.(*mandate.Countdown)
 	switch {
 	case k.failure != nil:
 		return k.failure.Error()
+	case isCountdown: // the last visit may be seconds ago
+		return input.Printable(countdown.Describe(max(countdown.Left-time.Since(k.obstacleAt), time.Second)), 1000)
 	case k.obstacle != nil:
 		return input.Printable(k.obstacle.Error(), 1000)
 	}

@@ -66,10 +66,8 @@ func judge(c Cluster, t Table, h History) View {
 		v.Summary = "Two clusters may grant the same locks"
 	case outage.isTotal() && outage.mandateLeft == 0:
 		v.State, v.Summary = Down, "Locks do not work anywhere: no voter can use the arbiter"
-	case v.isDownEverywhere() && c.takeoverIn > 0:
-		v.Summary = "Locks do not work anywhere: an instance takes over in " + Span(math.Ceil(c.takeoverIn.Seconds()))
-	case v.isDownEverywhere():
-		v.Summary = "Locks do not work anywhere: no instance can serve"
+	case c.verdict.IsDownEverywhere():
+		v.Summary = c.verdict.Outage()
 	case v.State == Down:
 		v.Summary = fmt.Sprintf("Locks do not work at %s", c.Member)
 	case c.pauseLeft > 0:
@@ -120,7 +118,7 @@ func (v *View) add(findings ...Finding) {
 func (v *View) explainsFailedReads(outage *arbiterOutage) bool {
 	isStoppedByArbiter := outage.strikes(v.Member) && (v.State == Down || outage.mandateLeft == 0)
 	isPlanned := v.isChanging() || v.wasChanging
-	return isStoppedByArbiter || isPlanned || v.isDownEverywhere()
+	return isStoppedByArbiter || isPlanned || v.verdict.IsDownEverywhere()
 }
 
 // judgeLocks says nothing about the rows of a table that is out of date.

@@ -2,10 +2,8 @@ package overview
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
-	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
@@ -47,7 +45,7 @@ func (v *View) judgeMembers(outage *arbiterOutage) {
 			if p.Grave {
 				outageLevel = Down
 			}
-		case !v.repeatsOutage(p):
+		case !v.verdict.RepeatsOutage(p):
 			v.add(v.findingOf(p))
 		}
 	}
@@ -72,7 +70,7 @@ func (v *View) judgeNotes() (isPlanned bool) {
 		switch rule := noteRules[note.Kind]; {
 		case note.Planned:
 			isPlanned = true
-		case !v.isDownEverywhere(): // then each member repeats why
+		case !v.verdict.IsDownEverywhere(): // then each member repeats why
 			v.add(Finding{Level: rule.level, Text: note.Member + ": " + note.Text}.advise(rule.advice))
 		}
 	}
@@ -84,37 +82,26 @@ func (v *View) findingOf(p verdict.Problem) Finding {
 	if p.Grave {
 		f.Level = Down
 	}
-	if p.Kind == verdict.CannotServe && v.isDownEverywhere() {
+	if p.Kind == verdict.CannotServe && v.verdict.IsDownEverywhere() {
 		f.Text, f.Advice = "No instance can serve", []string{"Trying another instance does not help. This ends when the cluster has a leader again."}
-		if v.takeoverIn > 0 {
+		if v.verdict.TakeoverIn > 0 {
 			f.Advice = []string{"Locks return by themselves after the takeover. Trying or restarting other instances does not help."}
 		}
 		for _, note := range v.verdict.Notes {
-			if note.Member == p.Member && note.Text != p.Detail {
+			if note.Member == p.Member && note.Text != p.Detail && !v.repeatsCountdown(note.Text) {
 				f.Advice = append(f.Advice, note.Member+": "+note.Text)
 			}
 		}
 	}
-	if p.Detail != "" {
+	if p.Detail != "" && !v.repeatsCountdown(p.Detail) {
 		f.Text += ": " + p.Detail
 	}
 	return f
 }
 
-// isDownEverywhere is false for a member that is merely cut off: it cannot know how the others are.
-func (v *View) isDownEverywhere() bool {
-	members := v.verdict.Members
-	allAnswer := len(members) > 1 && !slices.ContainsFunc(members, func(m *client.MemberStatus) bool { return !m.Answers })
-	isStuckHere := slices.ContainsFunc(v.verdict.Problems, func(p verdict.Problem) bool { return p.Kind == verdict.CannotServe && p.Grave && !p.Planned })
-	noneServes := !slices.ContainsFunc(members, verdict.Serves)
-	knowsOfAll := allAnswer || v.takeoverIn > 0 // a countdown shows that the silent ones have no leader either
-	return isStuckHere && noneServes && knowsOfAll
-}
-
-// repeatsOutage reports whether the problem of the member that was asked says the same.
-func (v *View) repeatsOutage(p verdict.Problem) bool {
-	isStuckElsewhere := p.Kind == verdict.CannotServe && !p.Grave
-	return (p.Kind == verdict.NoLeader || isStuckElsewhere) && v.isDownEverywhere()
+// repeatsCountdown reports whether a member's text has the headline's countdown. The member's row keeps that text.
+func (v *View) repeatsCountdown(text string) bool {
+	return v.verdict.TakeoverIn > 0 && v.verdict.IsDownEverywhere() && strings.Contains(text, statustext.TakesOverIn)
 }
 
 // plannedChange replaces all that the members say about it.

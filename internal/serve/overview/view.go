@@ -53,7 +53,6 @@ type Cluster struct {
 
 	verdict     verdict.Verdict
 	pauseLeft   time.Duration // see client.HealthStatus
-	takeoverIn  time.Duration // see client.Conditions
 	wasChanging bool          // the last listing or history may be from a planned change
 	plannedAt   time.Time     // when a reading last showed one
 }
@@ -112,7 +111,7 @@ func clusterOf(status *client.ClusterStatus) Cluster {
 	c := Cluster{Members: []Member{}, CountsHidden: status.LockStats == nil, verdict: verdict.Judge(verdict.Witness{Status: status})}
 	c.MandateLeft = seconds(c.verdict.MandateLeft)
 	if status.Health != nil {
-		c.pauseLeft, c.takeoverIn = status.Health.PauseLeft, verdict.HealthConditions(status.Health).TakeoverIn
+		c.pauseLeft = status.Health.PauseLeft
 	}
 	if raft := status.RaftStatus; raft != nil {
 		c.Member, c.Leader, c.Term = raft.NodeID, raft.LeaderID, raft.Term

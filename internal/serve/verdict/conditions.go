@@ -18,7 +18,8 @@ func HealthConditions(h *client.HealthStatus) client.Conditions {
 }
 
 func (v *Verdict) judgeArbiter(a *account) {
-	v.MandateLeft = HealthConditions(a.health).MandateLeft
+	own := HealthConditions(a.health)
+	v.MandateLeft, v.TakeoverIn = own.MandateLeft, own.TakeoverIn
 	deniesPair := func(m *client.MemberStatus) bool { return Votes(m) && !memberConditions(m).Paired }
 	isHealthyPair := v.Voters == 2 && v.IsWell() && !slices.ContainsFunc(a.members, deniesPair)
 	if isHealthyPair && v.MandateLeft > 0 {

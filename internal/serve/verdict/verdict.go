@@ -33,6 +33,8 @@ type Verdict struct {
 	Paired bool
 	// ArbiterFails: an instance cannot use the arbiter.
 	ArbiterFails bool
+	// TakeoverIn is how long the witness still waits before an instance takes the cluster over, or 0.
+	TakeoverIn time.Duration
 
 	// Transition is set if the witness cannot judge the cluster, because it is joining or leaving.
 	Transition string

@@ -26,7 +26,7 @@ func TestCallerBehindAHungJobIsNoStandby(t *testing.T) {
 		}
 		s.repeat(2, time.Hour, do("ledger", 0))
 		time.Sleep(31 * time.Second)
-		if v := s.read(""); !finds(v, `"ledger"`) || !finds(v, "blocks 2 waiters") || !finds(v, "scheduled job") || v.Locks[0].Lead {
+		if v := s.read(""); !finds(v, `"ledger"`) || !finds(v, "blocks 2 waiters") || !finds(v, `which runs the job "close"`) || v.Locks[0].Lead {
 			s.Errorf("%v %+v", v.Findings, v.Locks)
 		}
 	})

@@ -20,6 +20,7 @@ type jobs struct {
 	shown    []jobrecord.Status
 	matching int
 	findings []Finding
+	running  map[string][]string // the names of those that run, by client ID
 }
 
 func readJobs(ctx context.Context, from Source, s search) (j jobs, _ error) {
@@ -28,9 +29,11 @@ func readJobs(ctx context.Context, from Source, s search) (j jobs, _ error) {
 		return cmp.Or(cmp.Compare(b.Ahead, a.Ahead), b.GaveUp.Compare(a.GaveUp), compareBools(b.FailuresInARow > 0, a.FailuresInARow > 0),
 			cmp.Compare(b.Overdue, a.Overdue), compareBools(b.OtherSchedule != "" || b.Doubled, a.OtherSchedule != "" || a.Doubled))
 	})
+	j.running = map[string][]string{}
 	var unnamed int32
 	var pinned []jobrecord.Status
 	for _, job := range all {
+		j.noteRunner(job)
 		f, isNamed := judgeJob(job)
 		if isNamed && len(j.findings) == maxNamed {
 			unnamed, isNamed = unnamed+1, false
@@ -54,6 +57,12 @@ func readJobs(ctx context.Context, from Source, s search) (j jobs, _ error) {
 			advise("Deal with the jobs above first, and the next ones take their place. This warning ends when all that are left are named."))
 	}
 	return j, err
+}
+
+func (j *jobs) noteRunner(job jobrecord.Status) {
+	if job.RunningOn != "" {
+		j.running[job.RunningOn] = append(j.running[job.RunningOn], job.Name)
+	}
 }
 
 func judgeJob(job jobrecord.Status) (f Finding, found bool) {

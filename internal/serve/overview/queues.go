@@ -50,6 +50,7 @@ type queues struct {
 	// unreadStuck are beyond maxLookUps. If the history's list is full of stuck locks, there may be even more.
 	unreadStuck int32
 	mayBeMore   bool
+	jobsOf      map[string][]string // see jobs.running
 }
 
 func readQueues(ctx context.Context, from Source, history func() History) (all queues, _ error) {

@@ -57,7 +57,7 @@ func TestCommandEndsAllSharesOnlyForAWaiterThatNeedsThem(t *testing.T) {
 	now := time.Now()
 	for want, waiter := range map[int]client.WaiterInfo{1: {Weight: 1}, 2: {Weight: 2}} {
 		q := queueOf(fullSemaphore(now.Add(-time.Minute), waiter), nil, now)
-		if command := q.stuckFinding(now).Command; strings.Count(command, "raftlock release") != want {
+		if command := q.stuckFinding(nil, now).Command; strings.Count(command, "raftlock release") != want {
 			t.Errorf("for the weight %d: %s", want, command)
 		}
 	}

@@ -98,6 +98,7 @@ func readTable(ctx context.Context, from Source, s search, history func() Histor
 	now := time.Now()
 	t.ReadAt, t.Unread, t.SearchNote = now.UTC(), contested.unread, held.note
 	t.Jobs, t.MatchingJobs = scheduled.shown, scheduled.matching
+	contested.jobsOf = scheduled.running
 	t.findings = append(contested.findings(now), scheduled.findings...)
 	t.stuck = contested.stuckWaits(now)
 	t.chooseLocks(contested.worstFirst, held, s)

@@ -22,7 +22,7 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 		switch q, hasRoom := &all.worstFirst[i], len(found) < maxNamed; {
 		case q.deadlocked:
 		case q.isStuck() && hasRoom:
-			found = append(found, q.stuckFinding(now))
+			found = append(found, q.stuckFinding(all.jobsOf[q.OwnerID], now))
 		case q.isStuck():
 			stuck++
 		case q.isLong() && hasRoom:
@@ -49,7 +49,8 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 	return found
 }
 
-func (q *queue) stuckFinding(now time.Time) Finding {
+// stuckFinding is given the jobs that run with the holder's client ID.
+func (q *queue) stuckFinding(jobs []string, now time.Time) Finding {
 	f := warning(`%s has held "%s" for %s`, diagnostics.ShortName(q.OwnerID), q.LockID, Span(seconds(now.Sub(q.AcquiredAt))))
 	if waiters := contenders(q.LockInfo); waiters > 0 {
 		f.Text += ", and blocks " + count(waiters, "waiter")
@@ -58,7 +59,7 @@ func (q *queue) stuckFinding(now time.Time) Finding {
 	if q.gaveUp > 0 {
 		f.Text += fmt.Sprintf(" In %s, %s timed out or gave up.", Span(q.blocked.Seconds()), count(int32(q.gaveUp), "caller"))
 	}
-	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo), describeRenewals(q.LockInfo, now)}
+	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo, jobs), describeRenewals(q.LockInfo, now)}
 	f.Command, f.Risk = releaseCommand(q.LockID, q.Version), releaseRisk
 	needsOnlyPermits := len(q.WaitersInfo) > 0 && !slices.ContainsFunc(q.WaitersInfo, needsAll)
 	if len(q.Holders) > 1 && !needsOnlyPermits {
@@ -97,7 +98,7 @@ func shortNames(clientIDs []string) string {
 	return strings.Join(names, ", ")
 }
 
-func describeHolder(info *client.LockInfo) string {
+func describeHolder(info *client.LockInfo, jobs []string) string {
 	text := "The holder has the client ID " + info.OwnerID
 	if caller := info.Metadata[input.CallerKey]; caller != "" {
 		text = "The holder has asked over HTTP, as " + caller
@@ -105,7 +106,7 @@ func describeHolder(info *client.LockInfo) string {
 		text = "The holder is " + process
 	}
 	if info.Metadata[input.LeadKey] != "" {
-		text += ", which runs a scheduled job or a leader"
+		text += ", which runs " + describeJobs(jobs)
 	}
 	own := ownMetadata(info)
 	var pairs []string
@@ -116,6 +117,17 @@ func describeHolder(info *client.LockInfo) string {
 		text += ", with the metadata " + strings.Join(pairs, ", ")
 	}
 	return text + "."
+}
+
+// describeJobs may get several, because WithClientID can give them one ID.
+func describeJobs(names []string) string {
+	switch len(names) {
+	case 0:
+		return "a scheduled job or a leader"
+	case 1:
+		return `the job "` + names[0] + `"`
+	}
+	return fmt.Sprintf(`the job "%s" and %s`, names[0], count(int32(len(names)-1), "other job"))
 }
 
 // describeRenewals relies on this: waiters do not modify a lock, and a holder renews before half of its TTL is over.

@@ -48,7 +48,7 @@ func TestEachFindingSaysWhatToDoAndWhenItEnds(t *testing.T) {
 	}{
 		"two clusters":         {ofConditions(client.Conditions{TwoClusters: "x"}), Down, "Stop all instances", "ends when only one cluster"},
 		"no leader":            {viewWith(func(s *client.ClusterStatus) { s.Members[0].Role = "Follower" }).Findings, Warning, "start the missing voters", "ends when a leader answers"},
-		"a silent member":      {ofMember(func(m *member) { m.Answers = false }), Warning, "Check its process", "ends when it answers"},
+		"a silent member":      {ofMember(func(m *member) { m.Answers = false }), Warning, "Check its process", "ends when it answers again, or is removed. Unless the members are fixed"},
 		"a stuck member":       {ofMember(func(m *member) { m.Problem = "x" }), Warning, "Its log", "ends when it serves"},
 		"a learner":            {ofMember(func(m *member) { m.Role = "Learner" }), Warning, "check its disk", "until it has its vote"},
 		"a member far behind":  {ofMember(func(m *member) { m.Lag, m.LagKnown = farBehind, true }), Warning, "Check its disk", "ends when it has caught up"},
@@ -76,7 +76,7 @@ func TestEachFindingSaysWhatToDoAndWhenItEnds(t *testing.T) {
 		"unread queues":        {ofQueues(queues{unread: 1}), Warning, "search for it", "ends when fewer locks"},
 		"a job that is ahead":  {ofJob(jobrecord.Status{Ahead: 1}), Warning, "Correct the clocks", "ends when the record"},
 		"a job that gave up":   {ofJob(jobrecord.Status{GaveUp: time.Now()}), Warning, "raftlock job run", "next success ends"},
-		"a job that fails":     {ofJob(jobrecord.Status{FailuresInARow: manyFailures}), Warning, "Fix the cause", "next success ends"},
+		"a job that fails":     {ofJob(jobrecord.Status{FailuresInARow: manyFailures}), Warning, "raftlock job history", "next success ends"},
 		"an overdue job":       {ofJob(jobrecord.Status{Overdue: lateJob + 1}), Warning, "Check that an instance runs it", "ends when the job"},
 		"two expressions":      {ofJob(jobrecord.Status{OtherSchedule: "@daily"}), Warning, "its own name", "ends once"},
 		"a job that is double": {ofJob(jobrecord.Status{Doubled: true}), Warning, "its own name", "ends once"},
@@ -88,6 +88,25 @@ func TestEachFindingSaysWhatToDoAndWhenItEnds(t *testing.T) {
 		f := c.findings[0]
 		if advice := strings.Join(f.Advice, " "); f.Level != c.level || !strings.Contains(advice, c.action) || !strings.Contains(advice, c.end) {
 			t.Errorf("%s: want the level %s, %q and %q, got %+v", name, c.level, c.action, c.end, f)
+		}
+	}
+}
+
+func TestFewVotersAreToldOnceAndNotOfAPairWithAnArbiter(t *testing.T) {
+	for _, c := range []struct {
+		voters, findings int
+		mandate          time.Duration
+	}{{2, 1, 0}, {2, 0, time.Minute}, {1, 1, time.Minute}} {
+		v := viewWith(func(s *client.ClusterStatus) {
+			for i, m := range s.Members {
+				m.Warnings, m.Conditions = []string{statustext.FewVoters}, &client.Conditions{MandateLeft: c.mandate}
+				if i >= c.voters {
+					m.Role, m.Conditions = "Client", nil
+				}
+			}
+		})
+		if len(v.Findings) != c.findings {
+			t.Errorf("%+v: %v", c, v.Findings)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (j *jobs) noteRunner(job jobrecord.Status) {
 
 func judgeJob(job jobrecord.Status) (f Finding, found bool) {
 	const rename = "Give each job its own name. This warning ends once the job has run for a while without the other."
-	advice := "Its row has the earlier attempts. Fix the cause, and the next success ends this warning."
+	advice := "To see the earlier attempts, run raftlock job history. Fix the cause, and the next success ends this warning."
 	switch {
 	case job.Ahead > 0:
 		f = warning(`The record of the job "%s" is %s in the future, so the job does not run.`, job.Name, Span(job.Ahead))

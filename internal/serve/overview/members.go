@@ -2,8 +2,10 @@ package overview
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 )
@@ -14,7 +16,7 @@ const farBehind = 1000 // log entries
 var problemAdvice = map[verdict.Kind]string{
 	verdict.SecondCluster: "Stop all instances of the cluster whose tokens are lower. This ends when only one cluster is left.",
 	verdict.NoLeader:      "An election takes a few seconds. If this lasts, start the missing voters or repair the network. It ends when a leader answers.",
-	verdict.Silent:        "Check its process, its log and the network. This ends when it answers again, or is removed. With Join, a free instance replaces it.",
+	verdict.Silent:        "Check its process, its log and the network. This ends when it answers again, or is removed. Unless the members are fixed, a free instance replaces it.",
 	verdict.CannotServe:   "Its log and its readiness probe say more. This ends when it serves again.",
 	verdict.CatchingUp:    "Stop no voter until it has its vote. If that takes long, check its disk and network.",
 	verdict.Changing:      "Stop no voter now, and check the instance that it names. This ends when the change is complete.",
@@ -66,15 +68,25 @@ func (v *View) judgeMembers(outage *arbiterOutage) {
 
 // judgeNotes reports whether it has left out one that belongs to a planned change.
 func (v *View) judgeNotes() (isPlanned bool) {
+	skipsFewVoters := v.isPairWithArbiter()
 	for _, note := range v.verdict.Notes {
 		switch rule := noteRules[note.Kind]; {
 		case note.Planned:
 			isPlanned = true
-		case !v.verdict.IsDownEverywhere(): // then each member repeats why
+		case v.verdict.IsDownEverywhere(): // then each member repeats why
+		case note.Kind == verdict.FewVoters && skipsFewVoters:
+		default:
+			skipsFewVoters = skipsFewVoters || note.Kind == verdict.FewVoters // each voter tells of it
 			v.add(Finding{Level: rule.level, Text: note.Member + ": " + note.Text}.advise(rule.advice))
 		}
 	}
 	return isPlanned
+}
+
+// isPairWithArbiter includes the moments before the arbiter's record has the pair. What delays that has its own finding.
+func (v *View) isPairWithArbiter() bool {
+	hasMandate := func(m *client.MemberStatus) bool { return m.Conditions != nil && m.Conditions.MandateLeft > 0 }
+	return v.verdict.Voters >= 2 && slices.ContainsFunc(v.verdict.Members, hasMandate)
 }
 
 func (v *View) findingOf(p verdict.Problem) Finding {

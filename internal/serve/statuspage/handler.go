@@ -259,16 +259,43 @@ func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overvie
 		LockID: r.PostFormValue("lock"), ClientID: r.PostFormValue("holder"), Version: token, Force: true, Reason: r.PostFormValue("reason"),
 	}
 	// The caller may have closed only its sending half. The member's request timeout bounds the call.
-	if h.releases.serve(w, caller, func(*place) { _, err = caller.Release(context.WithoutCancel(r.Context()), grant) }) {
-		answerRelease(w, grant, err)
+	ctx := context.WithoutCancel(r.Context())
+	var others int32
+	if h.releases.serve(w, caller, func(*place) {
+		others = otherShares(ctx, caller, grant.LockID)
+		_, err = caller.Release(ctx, grant)
+	}) {
+		answerRelease(w, grant, others, err)
 	}
 }
 
-func answerRelease(w http.ResponseWriter, grant *client.ReleaseRequest, err error) {
+// otherShares is 0 if the lock cannot be read soon. It must ask before the release, after which waiters may have shares.
+func otherShares(ctx context.Context, from overview.Source, lock string) int32 {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	info, err := from.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: lock})
+	if err != nil {
+		return 0
+	}
+	return max(0, info.HolderCount-1)
+}
+
+func describeRelease(grant *client.ReleaseRequest, others int32) string {
+	what := fmt.Sprintf(`"%s", which %s held.`, grant.LockID, grant.ClientID)
+	switch others {
+	case 0:
+		return "Released " + what
+	case 1:
+		return "Ended one share of " + what + " 1 share remains."
+	}
+	return fmt.Sprintf("Ended one share of %s %d shares remain.", what, others)
+}
+
+func answerRelease(w http.ResponseWriter, grant *client.ReleaseRequest, others int32, err error) {
 	switch {
 	case err == nil:
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = fmt.Fprintf(w, "Released \"%s\", which %s held.\n", grant.LockID, grant.ClientID) // it fails when the viewer is gone
+		_, _ = fmt.Fprintln(w, describeRelease(grant, others)) // it fails when the viewer is gone
 	case errors.Is(err, client.ErrOutcomeUnknown):
 		http.Error(w, fmt.Sprintf(`"%s" may or may not be released: %v`, grant.LockID, err), http.StatusServiceUnavailable)
 	case errors.Is(err, client.ErrRateLimit), errors.Is(err, client.ErrPermissionDenied):

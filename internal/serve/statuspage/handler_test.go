@@ -91,6 +91,26 @@ func TestRelease(t *testing.T) {
 	}
 }
 
+func TestReleaseOfAShareSaysHowManyRemain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := testcluster.New(t, 1).Node(0).Client()
+		page := New(Config{AllowRelease: true, ClientOf: func(http.ResponseWriter, *http.Request) (overview.Source, error) { return locks, nil }})
+		for _, reader := range []string{"a", "b", "c"} {
+			if _, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "catalog", ClientID: reader, RequestID: reader, Weight: 1, Limit: client.Unlimited}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, want := range []string{
+			`Ended one share of "catalog", which a held. 2 shares remain.`, `Ended one share of "catalog", which b held. 1 share remains.`, `Released "catalog", which c held.`,
+		} {
+			oldest := locksOf(t, page)[0]
+			if answer := ask(t.Context(), page, "POST", "", fmt.Sprint("lock=catalog&holder=", oldest.Holder, "&token=", oldest.Token)); answer.Body.String() != want+"\n" {
+				t.Errorf("want %s, got %s", want, answer.Body)
+			}
+		}
+	})
+}
+
 func TestStrangerSeesNothing(t *testing.T) {
 	withLock(t, Config{}, func(t *testing.T, page http.Handler, _ int64) {
 		for _, query := range []string{"", "?format=json", "?format=events"} {

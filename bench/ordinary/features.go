@@ -33,6 +33,8 @@ const (
 	jobs    = 5000
 	leaders = 1000
 	records = 100_000
+
+	manyCallers = 500
 )
 
 func nothing(context.Context, int64) error { return nil }
@@ -118,7 +120,7 @@ func idleLeaders(ctx context.Context, m *embed.Member, _ role) (pairFunc, error)
 // manyRecords lets the first instance finish calls of Once, whose records stay.
 func manyRecords(ctx context.Context, m *embed.Member, r role) (_ pairFunc, err error) {
 	if r.Number == 0 {
-		err = finish(ctx, m, records)
+		err = finish(ctx, m, records, manyCallers)
 	}
 	return pairAt(m), err
 }
@@ -127,9 +129,9 @@ func manyRecords(ctx context.Context, m *embed.Member, r role) (_ pairFunc, err 
 const settle = 4 * time.Second
 
 // finish makes n calls of Once with different names.
-func finish(ctx context.Context, m *embed.Member, n int) error {
+func finish(ctx context.Context, m *embed.Member, n, callers int) error {
 	var calls errgroup.Group
-	calls.SetLimit(500)
+	calls.SetLimit(callers)
 	for i := range n {
 		calls.Go(func() error {
 			_, err := client.Once(ctx, m.Client(), fmt.Sprint("invoice/", i), 48*time.Hour, nothing)

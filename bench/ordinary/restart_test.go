@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -46,10 +47,35 @@ func BenchmarkStop(b *testing.B) {
 			if err := client.Do(ctx, m.Client(), "ready", nothing); err != nil {
 				return err
 			}
-			return finish(ctx, m, n)
+			return finish(ctx, m, n, manyCallers)
 		})
 		b.ReportMetric(float64((ownCPU() - before).Milliseconds()), unit)
 	}
+}
+
+// BenchmarkTakeover measures a start on another disk with many records in small rows: the time to the first lock,
+// and from there to the first work that is saved. Use -benchtime 1x.
+func BenchmarkTakeover(b *testing.B) {
+	const fewCallers = 8 // records that come together share a row
+	run := onlyInstance(b)
+	run(func(ctx context.Context, m *embed.Member) error { return finish(ctx, m, records, fewCallers) })
+	b.Setenv("XDG_CACHE_HOME", b.TempDir())
+	begun, before := time.Now(), ownCPU()
+	run(func(ctx context.Context, m *embed.Member) error {
+		if err := client.Do(ctx, m.Client(), "ready", nothing); err != nil {
+			return err
+		}
+		granted := time.Now()
+		_, err := client.Once(ctx, m.Client(), "first", time.Hour, nothing)
+		b.ReportMetric(float64(granted.Sub(begun).Milliseconds()), "ms/lock")
+		b.ReportMetric(float64(time.Since(granted).Milliseconds()), "ms/save")
+		b.ReportMetric(float64((ownCPU() - before).Milliseconds()), "cpu-ms")
+		if err != nil {
+			return err
+		}
+		_, err = client.Once(ctx, m.Client(), "invoice/0", 48*time.Hour, func(context.Context, int64) error { return errors.New("finished work runs again") })
+		return err
+	})
 }
 
 // BenchmarkRestart measures the time to the first lock, without and with the files of 1 000 ended processes. Use -benchtime 1x.

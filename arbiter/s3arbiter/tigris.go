@@ -17,6 +17,9 @@ import (
 // consistentLocation matches one region, such as iad, or one geography, such as usa. Neither global nor a list does.
 var consistentLocation = regexp.MustCompile(`^[a-z]{3}$`)
 
+// relocationLimit leaves a renewal its time if a later question for the location hangs.
+const relocationLimit = time.Second
+
 func isTigrisHost(name string) bool {
 	name = strings.ToLower(strings.TrimSuffix(name, "."))
 	return strings.HasSuffix(name, ".storage.dev") || strings.HasSuffix(name, ".tigris.dev")
@@ -30,10 +33,16 @@ func (s *store) noteServer(header string) {
 }
 
 // checkLocation refuses a bucket at Tigris unless all regions see its last write. It asks
-// again from time to time, because the owner can change the location.
+// again from time to time, because the owner can change the location. If it then gets no answer, the last one stands.
 func (s *store) checkLocation(ctx context.Context) error {
 	if !s.atTigris.Load() || time.Since(s.locatedAt) < checkInterval {
 		return nil
+	}
+	hasPassed := !s.locatedAt.IsZero()
+	if hasPassed {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, relocationLimit)
+		defer cancel()
 	}
 	var location string
 	err := patiently(ctx, func(ctx context.Context) error {
@@ -44,11 +53,13 @@ func (s *store) checkLocation(ctx context.Context) error {
 		return err
 	})
 	switch {
+	case err != nil && hasPassed:
 	case cureFor(err) == needsPermissions:
 		return fmt.Errorf("allow s3:GetBucketLocation for the bucket, because only some locations at Tigris are safe for locks: %w", err)
 	case err != nil:
 		return fmt.Errorf("find out the bucket's location: %w", explain(err))
 	case !consistentLocation.MatchString(location):
+		s.locatedAt = time.Time{}
 		return fmt.Errorf("the bucket's location at Tigris is %.64q, so another region may see old data, and a lock could get two holders: "+
 			"give the arbiter a single-region or multi-region bucket, which you create with a LocationConstraint such as iad, usa or eur", location)
 	}

@@ -58,6 +58,24 @@ func TestTigrisMustTellTheLocation(t *testing.T) {
 	}
 }
 
+func TestTigrisKeepsItsVerdictWithoutANewAnswer(t *testing.T) {
+	refuse := func(w http.ResponseWriter, _ *http.Request, _ http.HandlerFunc) {
+		s3test.Refuse(w, http.StatusInternalServerError, "InternalError")
+	}
+	inSiteWith(t, "accepted", tigris("iad"), func(t *testing.T, s *site) {
+		s.onLocation(refuse)
+		time.Sleep(10 * time.Minute)
+		renew(t, s.store, 2)
+	})
+	inSiteWith(t, "refused", tigris("iad"), func(t *testing.T, s *site) {
+		s.Location = "global"
+		time.Sleep(10 * time.Minute)
+		wantFailure(t, s.store, `location at Tigris is "global"`)
+		s.onLocation(refuse)
+		wantFailure(t, s.store, "find out the bucket's location")
+	})
+}
+
 func TestOnlyTigrisIsAskedForTheLocation(t *testing.T) {
 	for name, c := range map[string]struct {
 		habits    s3test.Habits

@@ -13,8 +13,12 @@ import (
 // An open status page asks each member three questions a second. A new connection with TLS
 // costs far more than its answer, so a stream stays open for the next question.
 
-// idleLimit is how long a stream waits for that. It is below the peer's HandshakeTimeout.
-const idleLimit = 2 * time.Second
+const (
+	// idleLimit is how long a stream waits for that. It is below the peer's HandshakeTimeout.
+	idleLimit = 2 * time.Second
+	// reuseLimit is how long after its dial a stream is kept. A status must also show that new connections fail.
+	reuseLimit = 10 * time.Second
+)
 
 // question asks a member for its report, or sends it diagnostics unless they are nil. It blocks at most GreetLimit.
 // The member may get a question twice.
@@ -28,16 +32,16 @@ func (p *Peers) question(ctx context.Context, name string, diagnostics []byte) (
 	mine := p.bootstrap.Hello(name, startup.AsksForReport)
 	mine.WantsReport, mine.Diagnostics = diagnostics == nil, diagnostics
 	to := route{name: name, addr: addr, forReports: mine.WantsReport}
-	askOn := func(stream Stream) (startup.Hello, error) {
+	askOn := func(stream Stream, dialled time.Time) (startup.Hello, error) {
 		answer, err := p.shakeHands(ctx, stream, name, &mine)
 		if err == nil {
-			p.idle.put(to, stream, p.life.Clock)
+			p.idle.put(to, &idleStream{Stream: stream, dialled: dialled}, p.life.Clock)
 		}
 		return answer, err
 	}
-	if stream := p.idle.take(to); stream != nil {
+	if idle := p.idle.take(to); idle != nil {
 		// The peer may have closed it, or restarted. Only a new connection tells how it is now.
-		if answer, err := askOn(stream); err == nil || ctx.Err() != nil {
+		if answer, err := askOn(idle.Stream, idle.dialled); err == nil || ctx.Err() != nil {
 			return answer, err
 		}
 	}
@@ -45,7 +49,7 @@ func (p *Peers) question(ctx context.Context, name string, diagnostics []byte) (
 	if err != nil {
 		return startup.Hello{}, err
 	}
-	return askOn(stream)
+	return askOn(stream, p.life.Clock.Now())
 }
 
 // route is what a stream can be used for again. Reports and diagnostics are often asked for at the same moment.
@@ -62,11 +66,12 @@ type idleStreams struct {
 
 type idleStream struct {
 	Stream
-	expiry clock.Timer
+	dialled time.Time
+	expiry  clock.Timer
 }
 
 // take returns a stream that is now the caller's, or nil.
-func (s *idleStreams) take(to route) Stream {
+func (s *idleStreams) take(to route) *idleStream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	idle := s.byRoute[to]
@@ -75,18 +80,17 @@ func (s *idleStreams) take(to route) Stream {
 	}
 	delete(s.byRoute, to)
 	idle.expiry.Stop()
-	return idle.Stream
+	return idle
 }
 
-// put keeps a stream for idleLimit, or closes it if the route has one.
-func (s *idleStreams) put(to route, stream Stream, c clock.Clock) {
+// put keeps a stream for idleLimit, or closes it if it is old or the route has one.
+func (s *idleStreams) put(to route, idle *idleStream, c clock.Clock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byRoute[to] != nil {
-		_ = stream.Close() // its answer is here
+	if s.byRoute[to] != nil || c.Now().Sub(idle.dialled) >= reuseLimit {
+		_ = idle.Close() // its answer is here
 		return
 	}
-	idle := &idleStream{Stream: stream}
 	idle.expiry = c.AfterFunc(idleLimit, func() { s.expire(to, idle) })
 	s.byRoute[to] = idle
 }

@@ -95,8 +95,8 @@ func TestQuestionsShareAStream(t *testing.T) {
 				t.Fatalf("%d members answer", n)
 			}
 		}
-		if dialled, _ := wire.counts(); dialled != 2 {
-			t.Errorf("30 rounds of reports took %d streams, want one for each peer", dialled)
+		if dialled, _ := wire.counts(); dialled != 4 {
+			t.Errorf("15 s of reports took %d streams, want one for each peer and 10 s", dialled)
 		}
 
 		wire.breakAll()

@@ -59,6 +59,12 @@ func (a *Keeper) TakeoverIn(k *Self) time.Duration {
 	return max(time.Until(k.takeoverAt), time.Second)
 }
 
+// SuspectsOutage reports whether the instance counts down to a takeover, and longer than any start does.
+func (s *State) SuspectsOutage() bool {
+	countdown, ok := errors.AsType[*mandate.Countdown](s.obstacle)
+	return ok && countdown.Left > 0 && !countdown.IsUsual
+}
+
 // noteObstacle keeps what a takeover waits for.
 func (a *Keeper) noteObstacle(why error, countsDown bool) {
 	a.host.Update(func(k *Self) {

@@ -123,7 +123,7 @@ func (in *Instance) ownTransition(k *knowledge) string {
 	age := time.Since(in.started)
 	isNew := age < seatedFor || !chans.IsClosed(in.ready) && age < statustext.PlannedFor
 	search := in.reportTimeout()
-	if in.cfg.Arbiter != nil {
+	if in.cfg.Arbiter != nil && !k.arbiter.SuspectsOutage() {
 		search = in.stretch(arbiterSearch)
 	}
 	mayFindLeader := in.hasLeader(k) || age < search && k.arbiter.Failure() == nil

@@ -196,7 +196,7 @@ func TestNewcomerIsJoiningWhileItMayStillFindItsCluster(t *testing.T) {
 		streams.Wait()
 
 		newcomer := s.start("b", adjust)
-		time.Sleep(arbiterSearch + time.Second)
+		time.Sleep(7 * time.Second) // two renewals are missing
 		if v := viewOf(t.Context(), newcomer); v.State != overview.Down {
 			t.Errorf("in an outage: %s: %v", v.State, v.Findings)
 		}

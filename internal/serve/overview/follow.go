@@ -61,10 +61,11 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 				continue
 			}
 			h := history.get()
-			clusterIsOlder = clusterIsOlder || table.LocksError == "" && h.failure == ""
-			judged := cluster
-			judged.wasChanging = cluster.wasChanging || clusterIsOlder
-			if !yield(judge(judged, table, h)) {
+			hasFailed := table.LocksError != "" || h.failure != ""
+			if clusterIsOlder = clusterIsOlder || !hasFailed; hasFailed && clusterIsOlder {
+				continue
+			}
+			if !yield(judge(cluster, table, h)) {
 				return
 			}
 		}

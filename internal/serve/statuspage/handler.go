@@ -269,13 +269,13 @@ func (h *handler) release(w http.ResponseWriter, r *http.Request, caller overvie
 	}
 }
 
-// otherShares is 0 if the lock cannot be read soon. It must ask before the release, after which waiters may have shares.
+// otherShares is -1 if the lock cannot be read soon. It must ask before the release, after which waiters may have shares.
 func otherShares(ctx context.Context, from overview.Source, lock string) int32 {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	info, err := from.GetLockInfo(ctx, &client.GetLockInfoRequest{LockID: lock})
 	if err != nil {
-		return 0
+		return -1
 	}
 	return max(0, info.HolderCount-1)
 }
@@ -283,6 +283,8 @@ func otherShares(ctx context.Context, from overview.Source, lock string) int32 {
 func describeRelease(grant *client.ReleaseRequest, others int32) string {
 	what := fmt.Sprintf(`"%s", which %s held.`, grant.LockID, grant.ClientID)
 	switch others {
+	case -1:
+		return "Ended the grant of " + what
 	case 0:
 		return "Released " + what
 	case 1:

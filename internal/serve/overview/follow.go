@@ -42,32 +42,36 @@ func Follow(ctx context.Context, from Source, search string) iter.Seq[View] {
 		readers.Go(func() { history.follow(ctx, from, s) })
 		readers.Go(func() { followCluster(ctx, from, clusters) })
 		readers.Go(func() { followTable(ctx, from, s, history.get, tables) })
+		yieldViews(ctx, clusters, tables, history.get, yield)
+	}
+}
 
-		var cluster Cluster
-		var table Table
-		var clusterIsOlder bool // than the failure of a listing or of the history, which a planned change may explain
-		for {
-			select {
-			case cluster = <-clusters:
-				clusterIsOlder = false
-			case next := <-tables:
-				table = next.orElse(table)
-			case <-ctx.Done():
-			}
-			if ctx.Err() != nil {
-				return
-			}
-			if cluster.Members == nil || table.Locks == nil {
-				continue
-			}
-			h := history.get()
-			hasFailed := table.LocksError != "" || h.failure != ""
-			if clusterIsOlder = clusterIsOlder || !hasFailed; hasFailed && clusterIsOlder {
-				continue
-			}
-			if !yield(judge(cluster, table, h)) {
-				return
-			}
+// yieldViews makes a view of each new reading, and the latest of the other kinds.
+func yieldViews(ctx context.Context, clusters <-chan Cluster, tables <-chan Table, history func() History, yield func(View) bool) {
+	var cluster Cluster
+	var table Table
+	var clusterIsOlder bool // than the failure of a listing or of the history, which a planned change may explain
+	for {
+		select {
+		case cluster = <-clusters:
+			clusterIsOlder = false
+		case next := <-tables:
+			table = next.orElse(table)
+		case <-ctx.Done():
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		if cluster.Members == nil || table.Locks == nil {
+			continue
+		}
+		h := history()
+		hasFailed := table.LocksError != "" || h.failure != ""
+		if clusterIsOlder = clusterIsOlder || !hasFailed; hasFailed && clusterIsOlder {
+			continue
+		}
+		if !yield(judge(cluster, table, h)) {
+			return
 		}
 	}
 }

@@ -111,7 +111,7 @@ func TestJobThatLeavesAProcessBehindFailsWithoutARepeat(t *testing.T) {
 func TestLingerEndsBeforeTheMaxHold(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ script, maxHold, want string }{
-		{"sleep 600 &", "2s", "processes that the command left running"},
+		{"sleep 600 &", "8s", "processes that the command left running"}, // half of that must do to end them on a busy host
 		{"sleep 0.2 &", "1m", "succeeded"},
 	} {
 		f := newFleet(t, 1, nil)

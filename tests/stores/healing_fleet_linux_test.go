@@ -48,6 +48,7 @@ type fleet struct {
 	fleetConfig
 	t                            *testing.T
 	dir, record                  string
+	disks                        string // of its machines; it is removed only after finish has ended their processes
 	secret, nextSecret, secrets  string // secrets is the setting of new instances
 	advertisedPort, listenedPort string
 	events                       *eventFile
@@ -92,7 +93,7 @@ func buildService(t *testing.T) (program string) {
 }
 
 func newFleet(t *testing.T, cfg fleetConfig) *fleet {
-	f := &fleet{fleetConfig: cfg, t: t, dir: testsize.MemoryDir(t), record: rand.Text(), secret: secret.New(), nextSecret: secret.New()}
+	f := &fleet{fleetConfig: cfg, t: t, dir: testsize.MemoryDir(t), disks: t.TempDir(), record: rand.Text(), secret: secret.New(), nextSecret: secret.New()}
 	if !cfg.withoutJoin {
 		f.secrets = f.secret
 	}

@@ -36,7 +36,9 @@ type machine struct {
 }
 
 func (f *fleet) newMachine(h *host) *machine {
-	m := &machine{host: h, f: f, dir: f.t.TempDir(), link: &pod{host: h}}
+	dir, err := os.MkdirTemp(f.disks, "")
+	must(f.t, err)
+	m := &machine{host: h, f: f, dir: dir, link: &pod{host: h}}
 	m.env = append(f.connectToDatabase(m.link), "XDG_CACHE_HOME="+filepath.Join(m.dir, "home"), "TMPDIR="+filepath.Join(m.dir, "tmp"))
 	f.t.Cleanup(m.link.cleanUp[0])
 	m.lose("home", "tmp")

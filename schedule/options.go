@@ -46,6 +46,9 @@ func WithDrain(d time.Duration) Option { return func(o *options) { o.drain = d }
 // WithMaxAttempts limits each due time to n attempts, including interrupted ones. If none succeeds,
 // [OnError] receives [ErrGivenUp], and later due times run as usual. The default is 0, which means
 // no limit.
+//
+// With an arbiter, a run of such a job begins only when the arbiter has stored its start, so that it counts
+// even if it ends its process. During an outage of the arbiter, the job waits.
 func WithMaxAttempts(n int) Option { return func(o *options) { o.maxAttempts = n } }
 
 // CatchUp selects which missed due times run after downtime or a long run.

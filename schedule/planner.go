@@ -93,7 +93,7 @@ func (p planner) first(since time.Time) jobrecord.Record {
 func (p planner) start(r jobrecord.Record, a jobrecord.Attempt) jobrecord.Record {
 	due := a.Due
 	r = p.skipUntil(r, due.Add(-1))
-	r.Claim, r.History, r.Doubled = "", r.History.Begin(a), p.doubled
+	r.Claim, r.History, r.Doubled, r.Limited = "", r.History.Begin(a), p.doubled, p.maxAttempts > 0
 	if !due.Equal(r.Due) {
 		r.Failures, r.Interruptions = 0, 0
 	} else if r.State == jobrecord.Started {

@@ -76,6 +76,14 @@ func TestSkipsOfVersion1AreReadAndWrittenWhole(t *testing.T) {
 	}
 }
 
+func TestLimitedStartOfVersion1IsReadAndWrittenWhole(t *testing.T) {
+	var metadata map[string]string
+	released.RoundTrip(t, "testdata/limited-version1.json", &metadata)
+	if r, err := Parse(&client.LockInfo{Metadata: metadata}); err != nil || !r.Limited || !maps.Equal(r.Metadata(), metadata) {
+		t.Errorf("the record %+v is written as %v: %v", r, r.Metadata(), err)
+	}
+}
+
 func TestContentsOrderTheControls(t *testing.T) {
 	running := History{}.Begin(Attempt{})
 	ascending := []Control{

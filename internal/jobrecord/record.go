@@ -75,6 +75,8 @@ type Record struct {
 	Rival Rival
 	// Doubled says that one client runs this name twice. A new instance or run sets it anew.
 	Doubled bool
+	// Limited says that a Started run counts against a limit of attempts, so its writer waits for the arbiter.
+	Limited bool
 }
 
 // ClockTolerance is by how much clocks may differ before that is a fault.
@@ -140,6 +142,9 @@ func (r Record) Metadata() map[string]string {
 	if r.Doubled {
 		m["doubled"] = "true"
 	}
+	if r.Limited && r.State == Started {
+		m[input.JobLimitedKey] = "true"
+	}
 	r.History.addTo(m)
 	return m
 }
@@ -149,6 +154,7 @@ func Parse(lock *client.LockInfo) (r Record, err error) {
 	m := lock.Metadata
 	r = Record{Grant: grantOf(lock), State: State(m[input.JobStateKey]), Schedule: m["schedule"], Error: m["error"], Claim: m["claim"], History: historyIn(m)}
 	r.Skips, r.Rival, r.Doubled = decodeSkips(m["skips"]), decodeRival(m["rival"]), m["doubled"] == "true"
+	r.Limited = m[input.JobLimitedKey] == "true"
 	if r.State != Started && r.State != Failed && r.State != Done {
 		return Record{}, badKey(lock, "state")
 	}

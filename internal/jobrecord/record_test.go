@@ -99,7 +99,7 @@ func TestBadSkipsAndRivalStopNoJob(t *testing.T) {
 }
 
 func TestFullRecordFitsIntoMetadata(t *testing.T) {
-	r := Record{Claim: "c", Doubled: true, Skips: Skips{Count: 1}, Rival: Rival{Schedule: strings.Repeat("1,", 128)}}
+	r := Record{State: Started, Limited: true, Claim: "c", Doubled: true, Skips: Skips{Count: 1}, Rival: Rival{Schedule: strings.Repeat("1,", 128)}}
 	for _, f := range r.times() {
 		*f.value = time.Unix(1, 0)
 	}

@@ -5,6 +5,9 @@ import "strings"
 // JobStarted is the metadata JobStateKey of a job's record while a run is under way.
 const JobStateKey, JobStarted = "state", "started"
 
+// JobLimitedKey is in the metadata of such a record if the job limits its attempts. So that start must not be lost.
+const JobLimitedKey = "limited"
+
 // IsJobOwner reports whether a lock's owner is JobOwner, of any identity.
 func IsJobOwner(owner string) bool {
 	return owner == JobOwner || strings.HasSuffix(owner, "::"+JobOwner)

@@ -128,12 +128,14 @@ func isStartOfRun(l *command.Lock) bool {
 	return input.IsJobOwner(l.Owner) && slices.Contains(l.Metadata, command.Pair{Key: input.JobStateKey, Value: input.JobStarted})
 }
 
+func isLimited(p command.Pair) bool { return p.Key == input.JobLimitedKey }
+
 // showsRecord reports whether a result would tell its caller that finished work, or a job's pause, is recorded.
-// The start of a run does not wait for the arbiter: if that record is lost, the run is repeated.
+// The start of a run waits for the arbiter only if the job limits its attempts: if that record is lost, the run is repeated.
 func (r *Replica) showsRecord(c *Call, res *command.Result) bool {
 	l := &res.Lock
 	isStored := r.cfg.SaveWork != nil && c.returnsGrant(res.Code) && IsRecord(l.ID, l.Owner, l.Metadata)
-	return isStored && !isStartOfRun(l)
+	return isStored && (!isStartOfRun(l) || slices.ContainsFunc(l.Metadata, isLimited))
 }
 
 func writeOf(c *Call, res *command.Result) recordWrite {

@@ -79,10 +79,13 @@
 //     Version marker: the name of each key. Compatible changes: Another encoding or meaning needs a new key.
 //     Readers take a text that they cannot decode for absent. See
 //     internal/jobrecord/testdata/skips-version1.json.
+//   - A started record's `limited` (internal/jobrecord/record.go). Version marker: the name of the key. Compatible
+//     changes: Only its presence counts. A leader that ignores it answers before the arbiter has the start. See
+//     internal/jobrecord/testdata/limited-version1.json.
 //   - A pause's `skipped` (internal/jobrecord/control.go). Version marker: that of the control. Compatible
 //     changes: Instances copy it into the record's `changed`. It is in the same fixture.
 //   - job history (internal/jobrecord/history.go): the keys h0 to h9. Version marker: none. Compatible changes:
-//     New result values can be added. New fields need new keys. A record already uses up to 30 of its 32 keys.
+//     New result values can be added. New fields need new keys. A record already uses up to 31 of its 32 keys.
 //   - locks of a group (internal/grouprecord/record.go): NAME:group:instance:RANDOM, NAME:group:item:ITEM.
 //     Version marker: the key `raftlock_group`, 1. Compatible changes: Optional keys that begin with
 //     `raftlock_` can be added. Changing the default placement requires a different hash in `raftlock_list`.

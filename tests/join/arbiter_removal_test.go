@@ -3,12 +3,14 @@ package join
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/schedule"
+	"github.com/raftlock/raftlock/testcluster"
 )
 
 // forcedRelease prepares the release of a record of Once.
@@ -90,6 +92,42 @@ func TestTakeoverRemovesRecordsFromAStaleLog(t *testing.T) {
 			t.Errorf("%d pieces of work have run, or the other job is not paused", runs)
 		}
 	})
+}
+
+// The voter that tells it of its removal has no quorum any more, so it keeps its log.
+func TestTakeoverRemovesRecordsFromTheLogOfARemovedVoter(t *testing.T) {
+	mostlyIdle(t)
+	for _, restarts := range []bool{false, true} {
+		withoutJoin(t, 4, func(t *testing.T, s *site) {
+			for _, job := range []string{"deleted", "kept"} {
+				s.registerJob(job)
+			}
+			s.runsOnce("once", time.Hour)
+			release, voters := s.forcedRelease("once"), s.Settle()
+			leader, witness, removed := voters[0], voters[1], voters[2]
+			s.Partition(removed)
+			time.Sleep(20 * time.Second)
+			_, err := leader.Client().Release(t.Context(), release)
+			check(t, errors.Join(err, schedule.Delete(t.Context(), leader.Client(), "deleted")))
+			s.Kill(slices.DeleteFunc(s.Instances(), func(i *testcluster.Instance) bool { return i == witness || i == removed })...)
+			s.Heal()
+			if time.Sleep(10 * time.Second); removed.Role() != "client" {
+				t.Fatal("it has not heard of its removal")
+			}
+			if s.Kill(witness); restarts {
+				s.Kill(removed)
+				removed = s.Restart(removed)
+			}
+			s.remote = removed.Client()
+			if s.servesWithin(healTime + 2*arbiterGrace); !s.record().Began.FromLog { // it has become an outsider
+				t.Fatalf("%+v", s.record().Began)
+			}
+			deleted, kept, runs := len(s.storedJob("deleted").Records), len(s.storedJob("kept").Records), s.runsOnce("once", time.Hour)
+			if deleted > 0 || kept == 0 || !runs {
+				t.Errorf("with a restart (%v), the deleted job has %d records, the other %d, and the released work runs: %v", restarts, deleted, kept, runs)
+			}
+		})
+	}
 }
 
 // The record is written and released while the arbiter is down.

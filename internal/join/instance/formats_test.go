@@ -9,3 +9,10 @@ import (
 func TestReleasedStateIsReadAndWritten(t *testing.T) {
 	released.Each(t, "state.json", func(t *testing.T, file string) { released.RoundTrip(t, file, new(state)) })
 }
+
+func TestStateOfARemovedMemberNamesTheGenerationOfItsLog(t *testing.T) {
+	var s state
+	if released.RoundTrip(t, "testdata/former-generation.json", &s); s.logGeneration() != 200 || s.Generation != 0 {
+		t.Errorf("%+v", s)
+	}
+}

@@ -207,6 +207,8 @@
 //   - `writer_also_at`, in the record: The only voter's address on a second network.
 //   - `closed_as`, in state.json: The `generation`, `sequence` and `nonce` of the closing write of this log's voter.
 //     A default directory has it only with `discard`, so no build resumes that seat.
+//   - `former_generation`, in state.json: The generation of a log that a removed member still keeps. A reader that
+//     drops it takes that log for a backup. See internal/join/instance/testdata/former-generation.json.
 //   - `confirmed`, in state.json: The newest generation that the instance knows to be of its own environment,
 //     and not of a copy.
 //

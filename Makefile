@@ -111,7 +111,7 @@ buckets: ## test s3arbiter on MinIO, SeaweedFS and Ceph, and a rollout of exampl
 
 .PHONY: arbiter-rollout
 arbiter-rollout: ## roll a running service from the last release to this build, and back (Linux, PostgreSQL)
-	scripts/arbiter-rollout.sh 069c91ee
+	scripts/arbiter-rollout.sh 9d71957a
 
 .PHONY: long
 long: ## run the tests with all their rounds, and those named TestLong (RUN=regexp, LONGPKGS=packages)

@@ -538,7 +538,7 @@ func checkNoMultixacts(t *testing.T, s *shop) {
 }
 
 func checkFixture(t *testing.T, s *shop) {
-	for _, release := range []string{"tables-version1", "73c13c20", "a8afdbf4", "069c91ee"} {
+	for _, release := range []string{"tables-version1", "73c13c20", "a8afdbf4", "069c91ee", "9d71957a"} {
 		s.restoreFences(release)
 		fenced := s.with()
 		must(t, fenced.CreateTable(s.ctx))

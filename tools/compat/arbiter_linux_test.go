@@ -17,6 +17,7 @@ var arbitrated = []struct {
 	{"73c13c20", "200", `jobs: ["*/2 * * * * * (UTC)" has succeeded], fence: old token is stale, old run is skipped, new run commits`},
 	{"a8afdbf4", "200", `jobs: ["@every 2s (UTC)" has succeeded], fence: name has a service, old token is stale, old run is skipped, new run commits`},
 	{"069c91ee", "200", `jobs: ["@every 2s (UTC)" has succeeded], fence: name has a service, old token is stale, old run is skipped, new run commits`},
+	{"9d71957a", "200", `jobs: ["@every 2s (UTC)" has succeeded], fence: name has a service, old token is stale, old run is skipped, new run commits`},
 }
 
 // The rows must open whole. The directory and the mirror may be discarded, because a takeover replaces them.
@@ -40,6 +41,25 @@ func TestArbiterData(t *testing.T) {
 					t.Errorf("got %s, want %s", got, want)
 				}
 			})
+		}
+	}
+}
+
+// granting has one commit for each format of the grants that a graceful stop leaves in the arbiter.
+var granting = []string{"9d71957a"}
+
+func TestStoredGrants(t *testing.T) {
+	program := buildArbitrated(t, checkout)
+	for _, commit := range granting {
+		fixture := filepath.Join("testdata", commit, "grants.zip")
+		if *record && !exists(fixture) {
+			dir := t.TempDir()
+			run(t, dir, buildArbitrated(t, source(t, commit)), "stop")
+			pack(t, fixture, dir)
+		}
+		const want = "owner: shop, metadata: map[page:7], same token: true, a free lock's token is higher: true"
+		if got := run(t, unpack(t, fixture), program, "resume"); got != want {
+			t.Errorf("%s: got %s, want %s", commit, got, want)
 		}
 	}
 }

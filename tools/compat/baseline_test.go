@@ -6,7 +6,7 @@ import (
 )
 
 // lastRelease is the commit whose programs must keep working, except for the changelog's upgrade steps.
-var lastRelease = baseline{commit: "069c91ee"}
+var lastRelease = baseline{commit: "9d71957a"}
 
 // A baseline is a commit whose stored data must open.
 type baseline struct {

@@ -11,6 +11,7 @@
 //	COMMIT/groups.zip     four directories of Join with a group's leader, instances and items, and two mutexes
 //	COMMIT/sticky.zip     the same with a sticky group: one instance is at its capacity, and one is unhealthy
 //	COMMIT/arbiter.zip    SQLite with the record, the rows of finished work and fence's tables; a default directory and its mirror (Linux)
+//	COMMIT/grants.zip     SQLite with a lock that was held at a graceful stop (Linux)
 //	formatN.zip           three data directories of log format N
 //
 // testdata/dataset and testdata/arbitrated write the data. testdata/recorders writes samples of smaller formats, such as
@@ -21,7 +22,7 @@
 // reads, and values that a policy hides. The tests of the command must cover those.
 //
 // Additions pass. Never edit a fixture: make compat-record writes them from the commits
-// in the tables baselines, formats and arbitrated. After a release or a new format, add it there first.
+// in the tables baselines, formats, arbitrated and granting. After a release or a new format, add it there first.
 // The recorders run in the last release, so give them its names and its new keys.
 // Data directories differ with each run, so they are written only if their file is missing.
 package compat

@@ -5,8 +5,10 @@
 //	arbitrated rows     starts on a new machine
 //	arbitrated own      does so with the generated secret as the user's own
 //	arbitrated files    starts beside the default directory and the mirror that write has left
+//	arbitrated stop     stops gracefully while a lock is held
+//	arbitrated resume   starts on a new machine after that
 //
-// The second argument is the number of pieces of work. All but write take the path of the raftlock command as the third.
+// The first four take the number of pieces of work as the second argument. All of them but write take the path of the raftlock command as the third.
 package main
 
 import (
@@ -48,11 +50,17 @@ func main() {
 	name := sha256.Sum256(fmt.Appendf(nil, `%q %q "" ""`, must(os.Hostname()), location))
 	prefix := fmt.Sprintf("v2-%x-", name[:8])
 	places := map[string]string{"directory": home + "/raftlock/" + prefix, "mirror": fmt.Sprintf("/dev/shm/raftlock-%d/%s", os.Getuid(), prefix)}
-	if os.Args[1] == "write" {
+	switch os.Args[1] {
+	case "write":
 		write(store, places)
 		return
-	}
-	if os.Args[1] == "files" {
+	case "stop":
+		stopWithGrant(store)
+		return
+	case "resume":
+		describeGrant(store)
+		return
+	case "files":
 		for fixture, place := range places {
 			check(os.MkdirAll(filepath.Dir(place), 0o700))
 			check(os.CopyFS(place+"1", os.DirFS(fixture)))
@@ -78,6 +86,25 @@ func write(store arbiter.Store, places map[string]string) {
 		check(os.RemoveAll(mirror))
 	}
 }
+
+func stopWithGrant(store arbiter.Store) {
+	m := start(store, "")
+	got := must(m.Client().Acquire(context.Background(), &client.AcquireRequest{LockID: "export", ClientID: "shop", TTL: period, Metadata: map[string]string{"page": "7"}}))
+	check(os.WriteFile("token", fmt.Append(nil, got.Lock.Version), 0o600))
+	check(m.Close())
+	awaitKey("$.record.closed.grants.packed")
+}
+
+func describeGrant(store arbiter.Store) {
+	m := start(store, "")
+	defer m.Close()
+	next := take(m.Client())
+	lock := must(m.Client().GetLocks(context.Background(), &client.GetLocksRequest{Filter: &client.LockFilter{LockIDPattern: "export"}})).Locks[0]
+	fmt.Printf("owner: %s, metadata: %v, same token: %v, a free lock's token is higher: %v",
+		lock.OwnerID, lock.Metadata, lock.Version == storedToken(), next > storedToken())
+}
+
+func storedToken() int64 { return must(strconv.ParseInt(string(must(os.ReadFile("token"))), 10, 64)) }
 
 func awaitKey(path string) {
 	for query(path) == "" {
@@ -155,7 +182,7 @@ func verify(store arbiter.Store) {
 	list := exec.Command(os.Args[3], "ls", "--endpoints", m.ClientAddr(), "--timeout", "5s")
 	list.Env = append(os.Environ(), "RAFTLOCK_SECRET="+secret)
 	fmt.Printf("repeated work: %d, higher token: %v, same cluster: %v, secret is stored: %v, old secret works: %v", repeated,
-		token > must(strconv.ParseInt(string(must(os.ReadFile("token"))), 10, 64)),
+		token > storedToken(),
 		cluster != "" && cluster == query("$.record.cluster"), query("$.secret") != "", list.Run() == nil)
 	fmt.Printf(", jobs: %v, fence: %s", describeJobs(m.Client()), describeFence(m.Client()))
 }

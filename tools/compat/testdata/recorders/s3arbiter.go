@@ -17,7 +17,7 @@ import (
 func samples(t *testing.T) map[string][]byte {
 	client := s3.New(s3.Options{
 		BaseEndpoint: new("http://127.0.0.1:9"), UsePathStyle: true, Region: s3test.Region,
-		Credentials: aws.AnonymousCredentials{}, HTTPClient: new(s3test.Fake),
+		Credentials: aws.AnonymousCredentials{}, HTTPClient: &s3test.Fake{Habits: s3test.Habits{NoLogin: true}},
 	})
 	s := New(client, s3test.Bucket, "raftlock/tusd").(*store)
 	orPanic(0, s.Swap(t.Context(), "", []byte("first")))

@@ -1,0 +1,2 @@
+CREATE TABLE IF NOT EXISTS `raftlock_fences` (name VARBINARY(256) PRIMARY KEY, token BIGINT NOT NULL) ENGINE = InnoDB;
+CREATE TABLE IF NOT EXISTS `raftlock_fences_runs` (name VARBINARY(256), due BIGINT, PRIMARY KEY (name, due)) ENGINE = InnoDB;

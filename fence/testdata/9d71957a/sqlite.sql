@@ -1,0 +1,2 @@
+CREATE TABLE IF NOT EXISTS "raftlock_fences" (name TEXT PRIMARY KEY, token BIGINT NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS "raftlock_fences_runs" (name TEXT, due BIGINT, PRIMARY KEY (name, due)) WITHOUT ROWID;

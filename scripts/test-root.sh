@@ -17,6 +17,8 @@ tests=(
 	TestLongNoRoomForALeadersSnapshot TestLongNoRoomForASnapshot
 	# internal/adapter/walstore
 	TestKeepOwnerGivesOnlyWhatTheCommandMade
+	# internal/base/presence
+	TestMountedDirectoryProvesButNoMountedFile
 )
 as_root='env RAFTLOCK_LONG=1'
 ((EUID == 0)) || as_root="sudo $as_root"
@@ -24,7 +26,7 @@ names=${tests[*]}
 
 mkdir -p bin
 "${GO:-go}" test -vet=off -v -exec "$as_root" -run "^(${names// /|})\$" \
-	./cmd/raftlock ./cmd/raftlock/internal/supervise ./embed ./internal/adapter/walstore | tee bin/root.log
+	./cmd/raftlock ./cmd/raftlock/internal/supervise ./embed ./internal/adapter/walstore ./internal/base/presence | tee bin/root.log
 for test in "${tests[@]}"; do
 	grep -q "^--- PASS: $test " bin/root.log || { echo "$test has not run" >&2; exit 1; }
 done

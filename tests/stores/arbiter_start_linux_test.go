@@ -148,6 +148,25 @@ func TestStartBesideARunningClusterWaitsForItsRepair(t *testing.T) {
 	})
 }
 
+func TestSQLiteStartIsImmediateOnlyThroughTheFilesOwnDirectory(t *testing.T) {
+	for name, c := range map[string]struct {
+		link    func(file, path string) error
+		isQuick bool
+	}{"symbolic link": {os.Symlink, true}, "hard link": {os.Link, false}} {
+		t.Run(name, func(t *testing.T) {
+			file := filepath.Join(testsize.MemoryDir(t), "billing.db")
+			must(t, os.WriteFile(file, nil, 0o600))
+			t.Chdir(testsize.MemoryDir(t))
+			must(t, c.link(file, "relative.db"))
+			synctest.Test(t, func(t *testing.T) {
+				if took := newStarting(t, "sqlite", "relative.db").timeToLock(1); (took < time.Second) != c.isQuick {
+					t.Errorf("the first start has taken %v", took)
+				}
+			})
+		})
+	}
+}
+
 // withNewStore closes the store afterwards, because a database with a session cannot be renamed.
 func withNewStore(t *testing.T, driver, source string, use func(store arbiter.Store, version string, found proof.Findings)) {
 	t.Helper()

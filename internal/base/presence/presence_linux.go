@@ -61,7 +61,7 @@ func IsAlone(file, name string) bool {
 			return false
 		}
 	}
-	return filepath.IsAbs(file)
+	return filepath.IsAbs(file) && showsAllMarks(file)
 }
 
 // Clear removes the mark.

@@ -33,21 +33,24 @@ type object struct {
 func (o object) succeeds(etag string) bool { return o.predecessor == hash(etag) }
 
 func (s *store) get(ctx context.Context, key string) (o object, _ error) {
+	var server string
 	err := patiently(ctx, func(ctx context.Context) error {
 		out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: &key})
 		if err != nil {
-			s.noteServer(headerOf(err, "Server"))
+			server = headerOf(err, "Server")
 			return err
 		}
 		defer out.Body.Close()
 		if answer, ok := awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response); ok {
-			s.noteServer(answer.Header.Get("Server"))
+			server = answer.Header.Get("Server")
 		}
 		o = object{etag: aws.ToString(out.ETag), versionID: aws.ToString(out.VersionId), predecessor: out.Metadata[predecessorKey]}
 		o.content, err = io.ReadAll(io.LimitReader(out.Body, arbiter.MaxRecordBytes+1))
 		return err
 	})
-	switch {
+	switch unsafe := s.noteServer(server); {
+	case unsafe != nil:
+		return object{}, unsafe
 	case codeOf(err) == "NoSuchKey": // any other 404 says nothing about the object
 		return object{}, nil
 	case err != nil:

@@ -27,6 +27,7 @@ import (
 // first use and then every ten minutes. For that it writes a second object, whose key ends in ".check". While the
 // check fails, so does each method, and no lock is granted on the strength of that server. At Tigris, it asks
 // for the bucket's location just as often, and fails likewise unless the bucket is single-region or multi-region.
+// They also fail if the server says that it is SeaweedFS before 4.18, on which two conditional writes can both succeed.
 //
 // At each start of a member, the store also sends up to three requests without credentials. If anybody may write
 // the bucket, each method fails, unless the server also takes a made-up key, as development servers do.

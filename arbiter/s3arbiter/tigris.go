@@ -25,13 +25,6 @@ func isTigrisHost(name string) bool {
 	return strings.HasSuffix(name, ".storage.dev") || strings.HasSuffix(name, ".tigris.dev")
 }
 
-// noteServer takes the Server header of an answer, which gives Tigris away behind a name of the user's or a reseller's.
-func (s *store) noteServer(header string) {
-	if strings.HasPrefix(header, "Tigris") {
-		s.atTigris.Store(true)
-	}
-}
-
 // checkLocation refuses a bucket at Tigris unless all regions see its last write. It asks
 // again from time to time, because the owner can change the location. If it then gets no answer, the last one stands.
 func (s *store) checkLocation(ctx context.Context) error {

@@ -8,8 +8,8 @@
 //
 // The client needs s3:GetObject and s3:PutObject for the key and for the key with ".check" appended,
 // and s3:ListBucket for the bucket. With versioning, it also needs s3:DeleteObjectVersion for both keys.
-// At Tigris, it needs s3:GetBucketLocation, and a single-region or multi-region bucket.
-// The server must have conditional writes, and read what was last written.
+// At Tigris, it needs s3:GetBucketLocation, s3:GetBucketPolicyStatus, and a single-region or multi-region bucket.
+// The server must have conditional writes, and read what was last written. SeaweedFS before 4.18 is refused.
 //
 // The [guide] has a complete program, the providers, the costs, and the bucket's settings. We test with MinIO,
 // SeaweedFS and Ceph. We have not run Amazon's own S3.

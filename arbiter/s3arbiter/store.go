@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -31,7 +32,8 @@ import (
 //
 // At each start of a member, the store also sends up to three requests without credentials. If anybody may write
 // the bucket, each method fails, unless the server also takes a made-up key, as development servers do.
-// If anybody may read the record, its versions have [arbiter.PublicPrefix].
+// If anybody may read the record, its versions have [arbiter.PublicPrefix]. At Tigris, they have it unless the server
+// says that the bucket is private.
 func New(client *s3.Client, bucket, key string) arbiter.Store {
 	s := &store{bucket: strings.Clone(bucket), key: strings.Clone(key), checking: make(chan struct{}, 1)}
 	if client != nil {
@@ -62,6 +64,9 @@ func (s *store) String() string { return "s3://" + s.bucket + "/" + s.key }
 func (s *store) Describe() arbiter.Description {
 	d := s.description
 	d.Warnings = s.versions.warned()
+	if exposure(s.exposure.Load()) == undisclosed {
+		d.Warnings = append(slices.Clip(d.Warnings), undisclosedWarning)
+	}
 	return d
 }
 

@@ -20,6 +20,7 @@ const (
 	notWritable           // reads are probed as soon as there is a record
 	private               // strangers can do nothing
 	readable              // strangers can read the record
+	undisclosed           // the server does not say whether they can
 	writable              // strangers can write or delete objects
 	withoutLogin          // a development server, which takes any key
 )
@@ -48,7 +49,7 @@ func (s *store) checkStrangers(ctx context.Context, hasRecord bool) (isReadable 
 	case found == writable:
 		return false, errWritable
 	}
-	return found == readable, nil
+	return found == readable || found == undisclosed, nil
 }
 
 // probeWrites uses the check's object, so that a success does no harm.
@@ -78,6 +79,8 @@ func (s *store) probeReads(ctx context.Context) (exposure, error) {
 		return notWritable, err
 	case isOpen:
 		return readable, nil
+	case s.atTigris.Load():
+		return s.askIfPublic(ctx)
 	}
 	return private, nil
 }

@@ -59,3 +59,28 @@ func (s *store) checkLocation(ctx context.Context) error {
 	s.locatedAt = time.Now()
 	return nil
 }
+
+const undisclosedWarning = "Tigris does not say whether the arbiter's bucket is public, so it counts as public, and Once is refused: " +
+	"allow s3:GetBucketPolicyStatus for the bucket, and restart this instance"
+
+// askIfPublic follows a stranger's read that was refused. Tigris refuses each, and serves a public bucket at other hosts.
+// See https://www.tigrisdata.com/docs/buckets/public-bucket/.
+func (s *store) askIfPublic(ctx context.Context) (exposure, error) {
+	var isPublic *bool
+	err := patiently(ctx, func(ctx context.Context) error {
+		out, err := s.client.GetBucketPolicyStatus(ctx, &s3.GetBucketPolicyStatusInput{Bucket: &s.bucket})
+		if err == nil && out.PolicyStatus != nil {
+			isPublic = out.PolicyStatus.IsPublic
+		}
+		return err
+	})
+	switch {
+	case err != nil && !isDenied(err):
+		return notWritable, err
+	case isPublic == nil:
+		return undisclosed, nil
+	case *isPublic:
+		return readable, nil
+	}
+	return private, nil
+}

@@ -2,15 +2,17 @@ package s3arbiter_test
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/s3arbiter"
 	"github.com/raftlock/raftlock/internal/testutil/s3test"
 )
 
 func tigris(location string) s3test.Habits {
-	return s3test.Habits{Server: "Tigris OS", Location: location}
+	return s3test.Habits{Server: "Tigris OS", Location: location, IsPublic: "false"}
 }
 
 // onLocation passes each question for the bucket's location to hook.
@@ -96,4 +98,43 @@ func TestOnlyTigrisIsAskedForTheLocation(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTigrisBucketIsPrivateOnlyIfTigrisSaysSo(t *testing.T) {
+	for name, c := range map[string]struct {
+		server, answer  string
+		isPublic, warns bool
+	}{
+		"private":        {"Tigris OS", "false", false, false},
+		"public":         {"Tigris OS", "true", true, false},
+		"denied":         {"Tigris OS", "", true, true},
+		"another server": {"AmazonS3", "", false, false},
+	} {
+		inSiteWith(t, name, s3test.Habits{Server: c.server, Location: "iad", IsPublic: c.answer}, func(t *testing.T, s *site) {
+			for _, version := range []string{s.version, renew(t, s.open(), 2)} { // the first is from a start without a record
+				if strings.HasPrefix(version, arbiter.PublicPrefix) != c.isPublic {
+					t.Errorf("the version is %s", version)
+				}
+			}
+			if got := arbiter.Describe(s.store).Warnings; strings.Contains(strings.Join(got, " "), "allow s3:GetBucketPolicyStatus") != c.warns {
+				t.Errorf("the warnings are %q", got)
+			}
+		})
+	}
+	inSiteWith(t, "a failure is no answer", tigris("iad"), func(t *testing.T, s *site) {
+		s.Intercept(func(w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {
+			if r.URL.Query().Has("policyStatus") {
+				s3test.Refuse(w, http.StatusBadGateway, "BadGateway")
+			} else {
+				serve(w, r)
+			}
+			return nil
+		})
+		store := s.open()
+		wantFailure(t, store, "GetBucketPolicyStatus")
+		s.Intercept(nil)
+		if version := renew(t, store, 1); strings.HasPrefix(version, arbiter.PublicPrefix) {
+			t.Errorf("the version is %s", version)
+		}
+	})
 }

@@ -96,6 +96,10 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodHead && r.URL.Path == "/"+Bucket:
 	case r.URL.Query().Has("location") && strings.Trim(r.URL.Path, "/") == Bucket:
 		_, _ = fmt.Fprintf(w, "<LocationConstraint>%s</LocationConstraint>", f.Location)
+	case r.URL.Query().Has("policyStatus") && f.IsPublic == "":
+		Refuse(w, http.StatusForbidden, "AccessDenied")
+	case r.URL.Query().Has("policyStatus"):
+		_, _ = fmt.Fprintf(w, "<PolicyStatus><IsPublic>%s</IsPublic></PolicyStatus>", f.IsPublic)
 	case !inBucket:
 		Refuse(w, http.StatusNotFound, "NoSuchBucket")
 	case r.Method == http.MethodDelete:

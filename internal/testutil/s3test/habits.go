@@ -19,6 +19,7 @@ type Habits struct {
 	NoLogin           bool   // it takes any key, and none
 	Server            string // its name in the header of each answer
 	Location          string // what GetBucketLocation returns
+	IsPublic          string // what GetBucketPolicyStatus returns, which is denied if this is empty
 }
 
 // refusal applies the bucket's policy. The status is 0 if that allows the request.

@@ -71,7 +71,7 @@ func (s *store) validate() error {
 	case strings.ContainsAny(s.bucket, `"'`):
 		return fmt.Errorf("invalid bucket %.100q: remove the quotes, which Docker's --env-file keeps", s.bucket)
 	case !isARN && (!isPrintable(s.bucket) || strings.ContainsAny(s.bucket, "/ ")):
-		return fmt.Errorf("invalid bucket %.100q: want only its name, such as uploads, without s3:// or a path", s.bucket)
+		return fmt.Errorf("invalid bucket %.100q: want only its name, such as acme-locks, without s3:// or a path", s.bucket)
 	case len(s.key) > maxKeyBytes || !isPrintable(s.key) || path.Clean("/"+s.key) != "/"+s.key || s.key != strings.TrimSpace(s.key):
 		// Some servers and proxies clean a path, and others do not.
 		return fmt.Errorf("invalid key %.100q: want up to %d printable bytes, such as raftlock/billing, with no slash or space at either end, and no //, . or .. in between", s.key, maxKeyBytes)

@@ -1,10 +1,11 @@
 // Package s3arbiter keeps the arbiter's record in one object of an S3 bucket, for a service that has no SQL
 // database. It is a separate module, so that raftlock does not depend on the AWS SDK.
 //
-//	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, "uploads", "raftlock/tusd")}
+//	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, "acme-locks", "raftlock/tusd")}
 //
 // The instances need no other setting. They find and trust each other through the object, so whoever
-// can write it can join the cluster. Keep it outside the prefix of objects that your users can name.
+// can write it can join the cluster. Give the arbiter a private bucket of its own. A bucket of users' files
+// is the one that gets published through a CDN, which the store cannot see, or scanned at a price for each write.
 //
 // The client needs s3:GetObject and s3:PutObject for the key and for the key with ".check" appended,
 // and s3:ListBucket for the bucket. With versioning, it also needs s3:DeleteObjectVersion for both keys.

@@ -26,7 +26,7 @@ func askForEncryption(o *s3.Options) {
 func ExampleNew_encryption() {
 	s3Client := s3.New(s3.Options{Region: "eu-west-1"}) // the service's client
 
-	store := s3arbiter.New(s3.New(s3Client.Options(), askForEncryption), "uploads", "raftlock/tusd")
+	store := s3arbiter.New(s3.New(s3Client.Options(), askForEncryption), "acme-locks", "raftlock/tusd")
 	fmt.Println(store)
-	// Output: s3://uploads/raftlock/tusd
+	// Output: s3://acme-locks/raftlock/tusd
 }

@@ -17,7 +17,8 @@ import (
 )
 
 // New returns a store that keeps the record in the object with the given key. All instances of a cluster
-// must use the same object, and no other cluster may use it. The bucket must exist.
+// must use the same object, and no other cluster may use it. The bucket must exist. Give the arbiter one of its own:
+// a bucket of users' files may be published through a CDN, which the store cannot see.
 //
 // New does not contact the server. If an argument is invalid, embed.Open and each method return an error
 // that says so. The store uses the client's endpoint, credentials and middleware, but not its retry policy.

@@ -14,7 +14,7 @@ import (
 
 func TestLongFirstLinesOfTheGuide(t *testing.T) {
 	testsize.LongOnly(t)
-	ctx, s3Client := t.Context(), createBucket(t, s3test.StartMinIO(t))
+	ctx, s3Client := t.Context(), createBuckets(t, s3test.StartMinIO(t))
 	t.Setenv("RAFTLOCK_LISTEN_PEER", testport.Reserve(t))
 	t.Setenv("RAFTLOCK_DATA_DIR", t.TempDir())
 	var token int64
@@ -23,7 +23,7 @@ func TestLongFirstLinesOfTheGuide(t *testing.T) {
 		return nil
 	}
 
-	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, "uploads", "raftlock/billing")}
+	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, "acme-locks", "raftlock/billing")}
 	err := embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
 		locks := member.Client()
 		return client.Do(ctx, locks, "invoices", sendInvoices) // one replica at a time

@@ -1,4 +1,4 @@
-// Tusd is an upload server that runs as any number of replicas, with a bucket and nothing else.
+// Tusd is an upload server that runs as any number of replicas, with an S3 server and nothing else.
 // docs/guides/without-sql.md shows how to run it.
 package main
 
@@ -35,7 +35,7 @@ func main() {
 	store := s3store.New(os.Getenv("BUCKET"), s3Client)
 	store.ObjectPrefix = "files/" // tusd's clients can delete your objects under this prefix
 
-	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, store.Bucket, "raftlock/tusd")}
+	cfg := embed.Config{Arbiter: s3arbiter.New(s3Client, os.Getenv("ARBITER_BUCKET"), "raftlock/tusd")} // never the bucket of the uploads
 	err = embed.Run(ctx, cfg, func(ctx context.Context, member *embed.Member) error {
 		composer := handler.NewStoreComposer()
 		store.UseIn(composer)

@@ -40,21 +40,25 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// arbiterBucket is the guide's.
+const arbiterBucket = "acme-locks"
+
 type replica struct {
 	url string
 	cmd *exec.Cmd
 }
 
 // startReplica sets the variables of the guide, and keeps the peer port on the loopback interface.
-func startReplica(t *testing.T, server string) replica {
+func startReplica(t *testing.T, server string, overrides ...string) replica {
 	address, home := testport.Reserve(t), t.TempDir()
 	var log testlog.Buffer
 	cmd := exec.Command(os.Args[0])
 	cmd.Stderr, cmd.Env = &log, []string{
 		"AS_REPLICA=1", "HOME=" + home, "AWS_EC2_METADATA_DISABLED=true", "RAFTLOCK_LISTEN_PEER=" + testport.Reserve(t),
 		"AWS_ENDPOINT_URL=" + server, "AWS_REGION=" + s3test.Region, "AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey,
-		"BUCKET=" + s3test.Bucket, "LISTEN=" + address,
+		"BUCKET=" + s3test.Bucket, "ARBITER_BUCKET=" + arbiterBucket, "LISTEN=" + address,
 	}
+	cmd.Env = append(cmd.Env, overrides...)
 	must(t, cmd.Start())
 	t.Cleanup(func() {
 		_, _ = cmd.Process.Kill(), cmd.Wait() // it may have ended
@@ -124,20 +128,22 @@ func (u upload) resume(t *testing.T, at replica, open *sync.WaitGroup) {
 
 const step = 12 << 20
 
-func createBucket(t *testing.T, server string) *s3.Client {
+func createBuckets(t *testing.T, server string) *s3.Client {
 	bucket := s3.New(s3.Options{
 		BaseEndpoint: &server, UsePathStyle: true, Region: s3test.Region,
 		Credentials: credentials.NewStaticCredentialsProvider(s3test.AccessKey, s3test.SecretKey, ""),
 	})
-	_, err := bucket.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: new(s3test.Bucket)})
-	must(t, err)
+	for _, name := range []string{s3test.Bucket, arbiterBucket} {
+		_, err := bucket.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: &name})
+		must(t, err)
+	}
 	return bucket
 }
 
 func TestLongRolloutKeepsOpenUploads(t *testing.T) {
 	testsize.LongOnly(t)
 	server := s3test.StartMinIO(t)
-	createBucket(t, server)
+	createBuckets(t, server)
 	var open sync.WaitGroup
 	t.Cleanup(open.Wait)
 	replicas := []replica{startReplica(t, server), startReplica(t, server), startReplica(t, server)}
@@ -175,8 +181,8 @@ func TestLongRolloutKeepsOpenUploads(t *testing.T) {
 func TestLongUploadIDsStayUnderThePrefix(t *testing.T) {
 	testsize.LongOnly(t)
 	server := s3test.StartSeaweedFS(t)
-	bucket := createBucket(t, server)
-	r := startReplica(t, server)
+	bucket := createBuckets(t, server)
+	r := startReplica(t, server, "ARBITER_BUCKET="+s3test.Bucket) // against the guide's advice
 	r.awaitReady(t)
 	for _, id := range []string{
 		"raftlock/tusd.check", "..%2Fraftlock%2Ftusd.check", "%2e%2e/raftlock/tusd.check", "..%5Craftlock%5Ctusd.check",
@@ -190,5 +196,19 @@ func TestLongUploadIDsStayUnderThePrefix(t *testing.T) {
 	_, header, _ := call(t.Context(), http.MethodPost, r.url+"/files/", nil, "Upload-Length", "1")
 	if status, _, _ := call(t.Context(), http.MethodDelete, header.Get("Location"), nil); status != http.StatusNoContent {
 		t.Errorf("DELETE of an upload is answered with %d", status)
+	}
+}
+
+func TestLongRecordIsNotBesideTheUploads(t *testing.T) {
+	testsize.LongOnly(t)
+	server := s3test.StartMinIO(t)
+	s3Client := createBuckets(t, server)
+	startReplica(t, server).awaitReady(t)
+	for bucket, want := range map[string]bool{s3test.Bucket: false, arbiterBucket: true} {
+		list, err := s3Client.ListObjectsV2(t.Context(), &s3.ListObjectsV2Input{Bucket: &bucket})
+		must(t, err)
+		if len(list.Contents) > 0 != want {
+			t.Errorf("the bucket %s has %d objects", bucket, len(list.Contents))
+		}
 	}
 }

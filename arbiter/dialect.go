@@ -144,6 +144,8 @@ func advice(err error, dialect fence.Dialect) string {
 			" otherwise create the table with arbiter.Schema, and grant SELECT, INSERT and UPDATE on it to this user: "
 	case isLocked(err):
 		return "another session has locked the row or the table; end its transaction: "
+	case dialect == fence.SQLite && (matches(err, "database is locked") || errors.Is(err, context.DeadlineExceeded)):
+		return "SQLite has one writer at a time; if a long transaction blocks the arbiter, give the arbiter a file of its own: "
 	case matches(err, "42P05", "26000"):
 		return "a connection pooler has lost a prepared statement; set default_query_exec_mode=exec for pgx, or binary_parameters=yes for lib/pq: "
 	case matches(err, "22P05", "22021"): // the content of each row is ASCII

@@ -38,9 +38,9 @@ import (
 // for a wrapped driver, and for a connector or a pool of lib/pq.
 //
 // With SQLite, all instances run on one host and open the same file. A database in memory is refused.
-// SQLite has one writer at a time, so give the arbiter a file of its own if the application's
-// transactions can last longer than a few seconds. If they share a file, give the application's source
-// the option _txlock=immediate. Otherwise a renewal fails a transaction that reads before it writes.
+// SQLite has one writer at a time, so give the arbiter a file of its own. In the application's file, a long
+// transaction is an outage of the arbiter, and can end all locks. If they do share a file, give the application's
+// source the option _txlock=immediate. Otherwise a renewal fails a transaction that reads before it writes.
 //
 // # The primary
 //

@@ -178,6 +178,8 @@ func (s *sqlStore) do(ctx context.Context, action string, q rowQuery) error {
 	dialect := s.dialect
 	if stmts := s.sql.Load(); stmts != nil {
 		dialect = stmts.dialect
+	} else if s.local {
+		dialect = fence.SQLite // a writer can block even the first connection
 	}
 	return fmt.Errorf("%s %v: %s%w", action, s, advice(err, dialect), err)
 }

@@ -25,6 +25,7 @@ homes=$(mktemp -d) # short enough for a socket
 trap 'kill -9 $(jobs -p) || true; wait; rm -r $homes' EXIT
 start() {
   mkdir -p $homes/$1
+  ln -sf ${2:-$DATABASE_URL} ${2:-$DATABASE_URL}.arbiter # as in PostgreSQL, the record is part of the database
   env "${settings[@]}" XDG_CACHE_HOME=$homes/$1 TMPDIR=$homes/$1 DATABASE_URL=sqlite:${2:-$DATABASE_URL} \
     RAFTLOCK_LISTEN_PEER=${peers[$1]} API_ADDR=${apis[$1]} ADMIN_ADDR=${admins[$1]} ./service >&2 &
   pods[$1]=$!

@@ -14,7 +14,7 @@ import (
 	"github.com/raftlock/raftlock/fence"
 )
 
-// sqliteOptions let writers wait for each other. Without _txlock, a write of the arbiter would
+// sqliteOptions let writers wait for each other. Without _txlock, a write of another instance would
 // fail a transaction that has read, and is about to write.
 const sqliteOptions = "?_txlock=immediate&_pragma=busy_timeout(60000)&_pragma=journal_mode(WAL)"
 
@@ -33,6 +33,15 @@ func parseDatabaseURL(url string) (driver, source string, dialect fence.Dialect,
 		driver, source, dialect = "pgx", url, fence.PostgreSQL
 	}
 	return driver, source, dialect, err
+}
+
+// arbiterSource gives the arbiter a SQLite file of its own. SQLite has one writer at a time,
+// so a long transaction in a shared file would keep the arbiter from renewing, and end all locks.
+func arbiterSource(source string) string {
+	if file, isSQLite := strings.CutSuffix(source, sqliteOptions); isSQLite {
+		return file + ".arbiter" + sqliteOptions
+	}
+	return source
 }
 
 // schema runs at each start. It has no CREATE INDEX, because in PostgreSQL that blocks all writers

@@ -38,7 +38,7 @@ func main() {
 
 // lockConfig is a variable, so that a test can replace it.
 var lockConfig = func(driver, source string) embed.Config {
-	return embed.Config{Arbiter: arbiter.OpenSQL(driver, source, "billing"), Logger: slog.Default()}
+	return embed.Config{Arbiter: arbiter.OpenSQL(driver, arbiterSource(source), "billing"), Logger: slog.Default()}
 }
 
 // run serves until ctx ends, or something fails.

@@ -21,7 +21,28 @@ import (
 	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
+
+func TestBlockedSQLiteNamesTheCure(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(testsize.MemoryDir(t), "db")
+	running, starting := arbiter.OpenSQL("sqlite", file, "billing"), arbiter.OpenSQL("sqlite", file+"?_pragma=journal_mode(WAL)", "billing")
+	_, _, err := running.Load(t.Context())
+	must(t, err)
+	tx, err := connect(t, "sqlite", file+"?_txlock=exclusive").Begin()
+	must(t, err)
+	defer tx.Rollback()
+	for _, store := range []arbiter.Store{running, starting} {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		if err := store.Swap(ctx, "", []byte("record")); err == nil || !strings.Contains(err.Error(), "a file of its own") {
+			t.Errorf("the blocked write returns %v", err)
+		}
+		cancel()
+		defer store.(io.Closer).Close()
+	}
+	must(t, tx.Rollback())
+}
 
 func TestOpenSQLOnSQLite(t *testing.T) {
 	t.Parallel()

@@ -51,6 +51,14 @@ type State struct {
 // Known is the newest record of its own cluster that the instance has seen, or nil. Nobody may change it.
 func (s State) Known() *mandate.Record { return s.known }
 
+// RollCall is that of the record which the instance has read or written last.
+func (s State) RollCall() mandate.RollCall {
+	if s.lastRead == nil {
+		return mandate.RollCall{}
+	}
+	return s.lastRead.RollCall
+}
+
 // Failure is the error of the last visit to the arbiter.
 func (s State) Failure() error { return s.failure }
 

@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/join/mandate"
@@ -25,6 +27,7 @@ type environment struct {
 	withoutJoin bool
 	listed      atomic.Pointer[[]string]
 	sign        mandate.Signer
+	store       arbiter.Store // wraps database, unless it is nil
 }
 
 // database fails at once while it is down.
@@ -63,6 +66,7 @@ func (e *environment) start(hosts ...string) (all []*Instance) {
 		e.listed.Store(new(append(slices.Clone(*e.listed.Load()), host+":1")))
 		all = append(all, e.site.start(host, func(c *Config) {
 			c.Arbiter, c.ArbiterGrace, c.Ephemeral, c.Sign = e.database, 20*time.Second, true, e.sign
+			c.Arbiter = cmp.Or(e.store, c.Arbiter)
 			c.Node.Limits.DefaultTTL = 5 * time.Second
 			c.Resolve = func(context.Context) ([]string, error) { return slices.Clone(*e.listed.Load()), nil }
 			if e.withoutJoin {

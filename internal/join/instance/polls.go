@@ -67,6 +67,9 @@ func (in *Instance) wantedPolls(k *knowledge) (urgent map[string]bool) {
 	}
 	if !hasLeader { // This is how a newcomer finds its cluster without Join, or before DNS lists that.
 		urgent[k.liveWriter()] = false
+		for _, addr := range k.arbiter.RollCall().Behind(in.processID) {
+			urgent[addr] = false
+		}
 	}
 	urgent[k.view.Leader] = hasLeader
 	if late {

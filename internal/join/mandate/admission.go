@@ -96,10 +96,7 @@ func (m *Machine) seekAdmission(s *Situation, r *Record, step Step) Step {
 	}
 	mayApply := s.ApplicationKey != nil && r.Admission.Version == admissionVersion
 	if mayApply && r.Admission.ApplicationOf(s.ApplicationKey) == nil && m.hasTurnToApply(s, r) {
-		if step.Action != Note {
-			step.Action, step.Record = Note, new(*r)
-		}
-		step.Record.Admission = r.Admission.with(s.ApplicationKey)
+		step.note(r).Admission = r.Admission.with(s.ApplicationKey)
 	}
 	switch clusterRuns := m.watch.SawWrite && m.watch.Unchanged < 2*s.renewalInterval(); {
 	case clusterRuns && mayApply:

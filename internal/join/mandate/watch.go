@@ -45,7 +45,7 @@ type WriteID struct {
 	Nonce      uint64 `json:"nonce,string"`
 }
 
-// WriteID stays the same when a waiting instance adds its count or its application.
+// WriteID stays the same when a waiting instance adds its count, its application or its address.
 func (r *Record) WriteID() WriteID { return WriteID{r.Generation, r.Sequence, r.Nonce} }
 
 // isSameWrite compares two records, which may be nil. A count changes the store's version, but is no write.

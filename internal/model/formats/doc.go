@@ -183,6 +183,9 @@
 //   - `count`, in the record: For how long waiting instances have seen this write without a renewal
 //     (`silence_ns`), and on which `primary`. It has its own `version`, 1. Raising it changes no other key, and
 //     each other write drops it.
+//   - `roll_call`, in the record: The `members` that wait, each with its random `process` and its `address`, in the
+//     order of their writes. It has its own `version`, 1. Adding one changes no other key, and each other write
+//     drops it. See internal/join/mandate/testdata/rollcall-version1.json.
 //   - `commit`, in the record: The last entry that the leader has applied. A member whose log lacks it gets no
 //     mandate without a leader.
 //   - work.apart, in the record: The work is in rows. It has the leader's `term` and the cluster's time

@@ -1,0 +1,55 @@
+package join
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/raftlock/raftlock/internal/join/mandate"
+)
+
+// A drained node had the database, and all replicas but one. The long outage outlasts the mandates.
+func TestStopDuringARestartOfTheDatabaseKeepsTheQuorum(t *testing.T) {
+	mostlyIdle(t)
+	for _, c := range []struct {
+		instances, survivor int // the leader is first, and a non-member last
+		outage              time.Duration
+	}{{3, 0, 22 * time.Second}, {3, 2, 22 * time.Second}, {2, 1, 22 * time.Second}, {4, 3, 22 * time.Second}, {3, 1, arbiterGrace + 10*time.Second}} {
+		withoutJoin(t, c.instances, func(t *testing.T, s *site) {
+			all := s.Settle()
+			for _, i := range s.Instances() {
+				if !slices.Contains(all, i) {
+					all = append(all, i)
+				}
+			}
+			survivor := all[c.survivor].Client()
+			held := s.hold(survivor, "kept", usualTTL)
+			s.Arbiter().Down()
+			stopped := s.BeginStop(slices.Delete(all, c.survivor, c.survivor+1)...)
+			time.Sleep(c.outage)
+			s.Arbiter().Heal()
+			healed := time.Now()
+			if stopped(); time.Since(healed) > 8*time.Second {
+				t.Errorf("%+v: the stop has ended %v after the outage", c, time.Since(healed))
+			}
+			s.grantsWithin(2*time.Second, survivor)
+			if s.beganBy(mandate.Bootstrap); c.outage < arbiterGrace && held.Err() != nil {
+				t.Errorf("%+v: %v", c, held.Err())
+			}
+		})
+	}
+}
+
+func TestStopWithoutTheDatabaseWaitsOnlyForAQuorumThatSomebodyNeeds(t *testing.T) {
+	mostlyIdle(t)
+	for stopping, limit := range map[int]time.Duration{1: 5 * time.Second, 2: 21*time.Second + arbiterGrace + 5*time.Second, 3: 25 * time.Second} {
+		withoutJoin(t, 3, func(t *testing.T, s *site) {
+			voters, begun := s.Settle(), time.Now()
+			s.Arbiter().Down()
+			if s.Stop(voters[:stopping]...); time.Since(begun) > limit {
+				t.Errorf("%d of three have taken %v to stop", stopping, time.Since(begun))
+			}
+			s.Kill(s.Instances()...)
+		})
+	}
+}

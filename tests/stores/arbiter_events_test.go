@@ -61,17 +61,20 @@ var outageEvents = []outageEvent{
 	{"A process is killed", 3, 4 * time.Second, 4 * time.Second, (*outage).crashAndRestart},
 	{"One of three is killed", 3, time.Second, 10 * time.Second, func(o *outage) { o.Kill(o.leader.Load()) }},
 	{"One of two is killed", 2, 7700 * time.Millisecond, 17 * time.Second, func(o *outage) { o.Kill(o.leader.Load()) }},
+	{"All voters are killed", 3, 20 * time.Second, 30 * time.Second, (*outage).crashAndMove},
 	{"The only voter, or a majority, is killed", 1, 110 * time.Second, 110 * time.Second, func(o *outage) {
 		o.Kill(o.Instances()...)
 		o.start(1)
 	}},
 	{"The only voter, or a majority, is killed", 3, 110 * time.Second, 110 * time.Second, func(o *outage) {
 		lost := o.Instances()[:2]
+		o.hooks.KeepAddresses()
 		o.CutPower(lost...)
 		o.Restart(lost[0])
 	}},
 	{"A cleaner deletes", 1, 110 * time.Second, 110 * time.Second, func(o *outage) { // a Deployment loses a log only with its process
 		only := o.Instances()[0]
+		o.hooks.KeepAddresses()
 		o.Kill(only)
 		o.RestartEmpty(only)
 	}},
@@ -162,7 +165,6 @@ func newOutage(t *testing.T, open func() arbiter.Store, secret string) *outage {
 	o.hooks.UseStore(func() arbiter.PrimaryStore { return stoppable{open().(arbiter.PrimaryStore), &o.storeIsDown} })
 	o.hooks.UseSettings("", secret)
 	o.hooks.KeepLifeFiles()
-	o.hooks.KeepAddresses()
 	o.Serve(func(ctx context.Context, i *testcluster.Instance) error {
 		return client.Lead(ctx, i.Client(), "outbox", func(ctx context.Context, _ int64) error {
 			o.leader.Store(i)
@@ -181,6 +183,7 @@ func (o *outage) start(n int) {
 }
 
 func (o *outage) reboot() {
+	o.hooks.KeepAddresses()
 	all := o.Instances()
 	o.Stop(all...)
 	for _, i := range all {
@@ -189,6 +192,7 @@ func (o *outage) reboot() {
 }
 
 func (o *outage) rebootAfterTheStore() {
+	o.hooks.KeepAddresses()
 	all := o.Instances()
 	o.storeIsDown.Store(true)
 	o.Stop(all...)
@@ -199,6 +203,11 @@ func (o *outage) rebootAfterTheStore() {
 }
 
 func (o *outage) crashAndRestart() {
+	o.hooks.KeepAddresses()
+	o.crashAndMove()
+}
+
+func (o *outage) crashAndMove() {
 	all := o.Instances()
 	o.Kill(all...)
 	for _, i := range all {

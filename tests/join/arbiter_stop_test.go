@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/join/mandate"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // A drained node had the database, and all replicas but one. The long outage outlasts the mandates.
@@ -52,4 +53,34 @@ func TestStopWithoutTheDatabaseWaitsOnlyForAQuorumThatSomebodyNeeds(t *testing.T
 			s.Kill(s.Instances()...)
 		})
 	}
+}
+
+func TestReplicasThatAllStopWaitForNoSuccessor(t *testing.T) {
+	for _, instances := range []int{2, 3, testsize.Raced(4, 6)} {
+		withoutJoin(t, instances, func(t *testing.T, s *site) {
+			s.Arbiter().Delay(2 * time.Millisecond)
+			held := s.hold(s.remote, "kept", usualTTL)
+			s.runsOnce("once", time.Hour)
+			time.Sleep(time.Duration(testsize.Rand(t).Int64N(int64(3 * time.Second))))
+			begun := time.Now()
+			if s.Stop(s.Instances()...); time.Since(begun) >= time.Second {
+				t.Errorf("%d replicas have taken %v to stop", instances, time.Since(begun))
+			}
+			s.Start("")
+			s.servesWithin(10 * time.Second)
+			if s.beganBy(mandate.WasClosed); s.runsOnce("once", time.Hour) || held.Err() != nil {
+				t.Errorf("the work has run again, or the holder has %v", held.Err())
+			}
+		})
+	}
+}
+
+// As long as one replica runs on, a rollout may bring successors, and three voters are safer than one.
+func TestVotersStillWaitForSuccessorsBesideAReplicaThatRunsOn(t *testing.T) {
+	withoutJoin(t, 3, func(t *testing.T, s *site) {
+		begun := time.Now()
+		if s.Stop(s.Settle()[:2]...); time.Since(begun) < 4*time.Second {
+			t.Errorf("they have waited for only %v", time.Since(begun))
+		}
+	})
 }

@@ -42,10 +42,10 @@ func (in *Instance) Drain() {
 func (in *Instance) AwaitDrains() {
 	in.routing.holds.Releases().Await(in.done)
 	k := in.currentState()
-	if in.hasLeader(&k) && k.view.LeaderName != k.Name && k.view.LeaderCloses {
+	if in.hasLeader(&k) && k.view.LeaderName != k.Name {
 		ctx, cancel := context.WithTimeout(in.life.Ctx, in.stretch(in.interval))
 		defer cancel()
-		in.ask(ctx, k.view.Leader) // or it would wait until the last report is too old
+		in.ask(ctx, k.view.Leader) // if that closes, too, it would otherwise wait until the last report is too old
 	}
 	if in.servesDrains() {
 		in.log.Info("serving as the last voter until the other instances have finished their work")

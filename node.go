@@ -135,7 +135,7 @@ func open(cfg Config) (*Node, *startup.Recovered, error) {
 	n.recorder = observe.New(n.life.Clock, n.life.Logger)
 	n.loop = loop.New(loop.Config{
 		Life: n.life, Storage: cfg.Storage, Tick: cfg.TickInterval, RequestTimeout: cfg.RequestTimeout, Recorder: n.recorder,
-		Rest: hooks.Rest,
+		Rest: hooks.Rest, BootClock: hooks.BootClock, LastStop: hooks.LastStop, Stopped: hooks.Stopped,
 	})
 	network := peers.Config{
 		Life: n.life, Loop: n.loop, Bootstrap: bootstrap, Boot: startupConfig, Stored: stored.Committed(),

@@ -27,7 +27,7 @@ func (v *tableView) Grants(isRecord func(lock, owner string, m command.Metadata)
 // WithGrants implements fsm.Machine.
 func (t *table) WithGrants(of fsm.Machine, elapsed command.Span) fsm.Machine {
 	from, next := of.(*table), newTable()
-	next.now, next.lastToken, next.lastSeq, next.freeCount = t.now, max(t.lastToken, from.lastToken), t.lastSeq, t.freeCount
+	next.now, next.lastToken, next.lastSeq, next.freeCount = max(t.now, 1), max(t.lastToken, from.lastToken), t.lastSeq, t.freeCount
 	t.locks.from("", func(l *lockRecord) bool {
 		if _, isReplaced := from.locks.get(l.id); !isReplaced {
 			next.loadGrants(l, t.shares.tree, func(end command.Time) command.Time { return end })
@@ -36,7 +36,7 @@ func (t *table) WithGrants(of fsm.Machine, elapsed command.Span) fsm.Machine {
 	})
 	from.locks.from("", func(l *lockRecord) bool {
 		next.loadGrants(l, from.shares.tree, func(end command.Time) command.Time {
-			return t.now.Plus(max(command.Span(end-from.now)-elapsed, 1)) // the first entry expires one that is over
+			return next.now.Plus(max(command.Span(end-from.now)-elapsed, 0)) // the first entry expires one that is over; no end is 0
 		})
 		return true
 	})

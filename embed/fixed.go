@@ -2,6 +2,7 @@ package embed
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/peerwire"
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/consensus/loop"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/serve/nodehooks"
@@ -51,6 +53,7 @@ func openFixed(a *assembly) (core, error) {
 		cfg.Hooks.BadAddress = badAddressWithoutTLS
 	}
 	cfg.Hooks.Opened = func(p nodehooks.Parts) { f.newBackend = p.NewBackend }
+	keepStops(&cfg, storage)
 	n, err := raftlock.Open(cfg)
 	if err != nil {
 		return nil, err
@@ -58,6 +61,22 @@ func openFixed(a *assembly) (core, error) {
 	a.members = membership{func() (*raftlock.Node, error) { return n, nil }}
 	f.node = n
 	return f, nil
+}
+
+// keepStops lets the only member count the time between a graceful stop and its next start.
+func keepStops(cfg *raftlock.Config, storage *walstore.Store) {
+	if json.Unmarshal(storage.LoadStop(), &cfg.Hooks.LastStop) != nil {
+		cfg.Hooks.LastStop = loop.Stop{}
+	}
+	cfg.Hooks.Stopped = func(stop loop.Stop) {
+		data, err := json.Marshal(stop)
+		if err == nil {
+			err = storage.SaveStop(data)
+		}
+		if err != nil {
+			cfg.Logger.Info("the time of this stop will not count against the locks that are held", "error", err)
+		}
+	}
 }
 
 func (f fixed) Name() string               { return f.name }

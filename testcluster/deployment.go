@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/bootclock"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/grantinfo"
@@ -90,6 +91,7 @@ type Deployment struct {
 	keepsWindow    bool
 	hasMarkFiles   bool
 	keepsAddresses bool
+	sharedBoot     *boot
 	openStore      func() arbiter.PrimaryStore
 	clusterName    string
 	sign           mandate.Signer
@@ -210,9 +212,10 @@ func (d *Deployment) StartEphemeral(zone string) *Instance { return d.start("", 
 
 // Restart starts a stopped instance again, with the same name and disk but a new address. With an
 // arbiter, that disk is the default directory: a graceful stop leaves its log only if the next start needs it.
+// It is the same machine, so the time since the graceful stop of the last voter counts against TTLs.
 func (d *Deployment) Restart(old *Instance) *Instance { return d.start(old.Name(), old.zone, old.disk) }
 
-// RestartEmpty is like Restart, but with an empty disk.
+// RestartEmpty is like Restart, but with an empty disk, and after a reboot.
 func (d *Deployment) RestartEmpty(old *Instance) *Instance {
 	disk := d.newDisk(old.disk.ephemeral)
 	disk.LateMark, disk.host = old.disk.LateMark, old.disk.host
@@ -245,6 +248,7 @@ func (d *Deployment) start(name, zone string, disk *instanceDisk) *Instance {
 		Disk: disk, Ephemeral: disk.ephemeral, Transport: nic{i.transport, *i.process}, Resolve: d.resolve,
 	}
 	cfg.Node.Hooks.Clock, cfg.Node.Hooks.Leases = i.warp.Clock(), &d.leases
+	cfg.Node.Hooks.BootClock = func() bootclock.Instant { return disk.boot.read(time.Duration(i.skew.Load())) }
 	if d.cfg.Arbiter {
 		disk.ephemeral, cfg.Ephemeral, cfg.HasDefaultDirectory = true, true, true
 		cfg.Disk, cfg.Sign = defaultDirectory{disk}, d.sign

@@ -45,6 +45,8 @@ func (d deploymentHooks) UseStore(open func() arbiter.PrimaryStore) { d.openStor
 
 func (d deploymentHooks) KeepAddresses() { d.keepsAddresses = true }
 
+func (d deploymentHooks) ShareBoot() { d.sharedBoot = d.newBoot() }
+
 func (d deploymentHooks) SplitPrimary() { d.arbiter.change(func() { d.arbiter.isSplit = true }) }
 
 func (d deploymentHooks) DelayArbiterFor(name string, delay time.Duration) {

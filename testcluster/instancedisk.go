@@ -1,9 +1,12 @@
 package testcluster
 
 import (
+	"cmp"
 	"strconv"
+	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/base/bootclock"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 )
 
@@ -19,12 +22,28 @@ type instanceDisk struct {
 	ephemeral bool
 	host      string     // that has last used it
 	lives     []lifeFile // of this boot
+	boot      *boot
+}
+
+// boot is one of a simulated machine. Its clock also runs while no process does.
+type boot struct {
+	id string
+	at time.Time
+}
+
+// newBoot gives later machines longer uptimes, so that it shows if the clocks of two boots are compared.
+func (d *Deployment) newBoot() *boot {
+	return &boot{strconv.Itoa(d.started), time.Now().Add(-time.Duration(d.started) * time.Hour)}
+}
+
+func (b *boot) read(wallSkew time.Duration) bootclock.Instant {
+	return bootclock.Instant{Clock: b.id, Uptime: time.Since(b.at), Wall: time.Now().Add(wallSkew).UnixMicro()}
 }
 
 func emptyDisk() clusterhooks.Disk { return clusterhooks.Disk{Log: raftlock.NewMemoryStorage()} }
 
 func (d *Deployment) newDisk(ephemeral bool) *instanceDisk {
-	disk := &instanceDisk{Disk: emptyDisk(), faults: new(faults), ephemeral: ephemeral}
+	disk := &instanceDisk{Disk: emptyDisk(), faults: new(faults), ephemeral: ephemeral, boot: cmp.Or(d.sharedBoot, d.newBoot())}
 	disk.faults.mu.dice = dice(d.cfg.Seed, "disk", strconv.Itoa(d.started))
 	return disk
 }

@@ -41,6 +41,54 @@ func simulateHolders(t *testing.T, withFaults bool) {
 	}
 }
 
+// Holders die without a release, and each later run is brief. No lock is free before its TTL is over, and each is free soon after.
+func TestSimulationOfBriefRuns(t *testing.T) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Pick(2, 30)) {
+		seed := testsize.FirstSeed() + uint64(i)
+		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { simulateBriefRuns(t, rand.New(rand.NewPCG(seed, 0))) })
+		})
+	}
+}
+
+func simulateBriefRuns(t *testing.T, dice *rand.Rand) {
+	upTo := func(d time.Duration) time.Duration { return time.Duration(dice.Int64N(int64(d))) }
+	c := newCron(t, clusterhooks.DeploymentHooks.UseMarkFiles)
+	var end time.Time         // of the last grant
+	var counted time.Duration // since that grant, at least
+	for range 20 {
+		ttl, asked := time.Second+upTo(usualTTL-time.Second), time.Now()
+		switch acquired := tryLock(t, c.last, ttl); {
+		case acquired && time.Now().Before(end):
+			t.Fatalf("the lock is free %v early", time.Until(end))
+		case acquired:
+			end, counted = asked.Add(ttl), -ttl
+		case counted > time.Second:
+			t.Fatalf("the lock is held %v too long", counted)
+		}
+		time.Sleep(upTo(2 * time.Second))
+		c.hooks.SkewInstance(c.last.Name(), -upTo(time.Hour)) // so the wall clock jumps forward during the stop
+		isLate := dice.IntN(5) == 0
+		if isLate {
+			c.Arbiter().Down()
+		}
+		c.Stop(c.last)
+		c.Arbiter().Heal()
+		gap := upTo(12 * time.Second)
+		time.Sleep(gap)
+		switch where := dice.IntN(3); {
+		case where > 0:
+			c.begin(c.inPlace())
+			counted += gap
+		case isLate: // only this machine has the mark
+			c.begin(c.rebooted())
+		default:
+			c.begin(c.elsewhere())
+		}
+	}
+}
+
 type holders struct {
 	*site
 	dice       *rand.Rand
@@ -69,6 +117,9 @@ func newHolders(t *testing.T, seed uint64, withFaults bool) *holders {
 		hooks.ProveClosedRecords() // like PostgreSQL
 	case 1:
 		hooks.HideRows() // like a bucket or a Lease
+	}
+	if seed%2 == 1 { // otherwise, only a restart in place can count the time of a stop
+		hooks.ShareBoot()
 	}
 	h.Arbiter().Delay(h.upTo(100 * time.Millisecond))
 	start(h.Deployment, 1+h.dice.IntN(3))

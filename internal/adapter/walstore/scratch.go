@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+
+	"github.com/raftlock/raftlock/internal/base/bootclock"
 )
 
 // A scratch directory is NAME-RANDOM in a directory of the user, who alone can enter it. Nobody looks at
@@ -49,7 +51,7 @@ func ThisMachine() Machine {
 	own := fmt.Sprint("raftlock-", max(os.Getuid(), 0))
 	temporary, memory := filepath.Join(os.TempDir(), own), filepath.Join("/dev/shm", own)
 	inPod, inUnit := os.Getenv("KUBERNETES_SERVICE_HOST") != "", os.Getenv("INVOCATION_ID") != ""
-	m := Machine{Places: append(ownPlaces(), temporary), Boot: bootID(), Pod: networkID()}
+	m := Machine{Places: append(ownPlaces(), temporary), Boot: bootclock.BootID(), Pod: networkID()}
 	if inPod && isInMemory(temporary) {
 		slices.Reverse(m.Places)
 	}

@@ -42,7 +42,7 @@ func TestCopyOfAScratchIsNotAdopted(t *testing.T) {
 
 func TestPlacesOfThisMachine(t *testing.T) {
 	const root, memory, volume, shared = "/missing", "/dev/shm/missing", "/proc/missing", "/dev/shm"
-	if bootID() == "" || !isInMemory(memory) {
+	if ThisMachine().Boot == "" || !isInMemory(memory) {
 		t.Skip("needs a boot ID and shared memory")
 	}
 	isIn := func(place, parent string) bool { return filepath.Dir(place) == parent }

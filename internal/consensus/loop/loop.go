@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/raftlock/raftlock/internal/base/bootclock"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
@@ -30,6 +31,11 @@ type Config struct {
 	RequestTimeout time.Duration
 	Recorder       *observe.Recorder
 	Rest           *Rest // nil outside of test clusters
+
+	// See nodehooks.Hooks.
+	BootClock func() bootclock.Instant
+	LastStop  Stop
+	Stopped   func(Stop)
 }
 
 // Network is the way to the other members. No method may block, or keep a slice.
@@ -114,6 +120,7 @@ func (l *Loop) RequireMandate(ask, saveWork func()) { l.askArbiter, l.saveWork =
 // error that ends the member. Call it once.
 func (l *Loop) Run(cfg replica.Config, peers Network) error {
 	cfg.Ended, cfg.AskArbiter, cfg.SaveWork = l.life.Ctx.Done(), l.askArbiter, l.saveWork
+	cfg.LastStop = l.lastStop()
 	r, err := replica.New(cfg)
 	if err != nil {
 		return err
@@ -136,6 +143,7 @@ func (l *Loop) Run(cfg replica.Config, peers Network) error {
 		return err
 	}
 	l.ending.Store(r.Ending())
+	l.reportStop(r)
 	return nil
 }
 

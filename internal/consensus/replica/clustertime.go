@@ -42,6 +42,7 @@ import (
 //  11. After a fault, the next leader may lack all the time since the last entry. So a quiet
 //     leader commits an entry after a tenth of the time to the next end, or after 5 s if
 //     that is longer. Without grants and waits, it commits no such entry.
+//  12. The only voter counts a graceful stop, if it starts again on the same boot: see stop.go.
 //
 // A leader tells how long a grant lasts only if its clock has counted all the time since it
 // stamped a committed entry. The next leader goes on from that entry, so it cannot be ahead.
@@ -107,6 +108,9 @@ func (c *clusterClock) heard() {
 func (c *clusterClock) applied(stamp command.Time) {
 	c.anchor = mark{stamp, c.counted}
 }
+
+// stopped counts time that has passed between the anchor's stamp and the start of this member (rule 12).
+func (c *clusterClock) stopped(d time.Duration) { c.anchor.stamp = c.anchor.stamp.Plus(command.Span(d)) }
 
 // isQuiet reports whether the last entry was applied more than an election time-out ago.
 func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }

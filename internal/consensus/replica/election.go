@@ -63,6 +63,7 @@ func (r *Replica) becomeLeader(term uint64) {
 	if !r.leads() || term != r.term || r.leader.stage != leaderNone {
 		return
 	}
+	r.countStop()
 	r.proposals.last = r.clock.rebase()
 	r.leader.begin(true)
 }

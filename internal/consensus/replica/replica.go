@@ -50,6 +50,8 @@ type Config struct {
 	AskArbiter func()
 	// SaveWork is nil without an arbiter. It asks for TakeWork and WorkSaved, and must not block.
 	SaveWork func()
+	// LastStop may be zero. Its Since must not reach into the life of this replica.
+	LastStop Stop
 }
 
 // ErrEnded says that Advance has left committed entries unapplied, because Config.Ended is closed.

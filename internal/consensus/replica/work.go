@@ -33,6 +33,8 @@ func (w *Work) Records() []fsm.Record { return w.Table.Records(w.Now, IsRecord) 
 type Ending struct {
 	Work
 	LastToken int64
+	// Quiet has passed since Now.
+	Quiet time.Duration
 }
 
 // SavedWork says that the arbiter has the records of a Work.
@@ -198,12 +200,10 @@ func (r *Replica) TakeWork() Work {
 
 // Ending is for a replica that was closed. It returns nil unless that served as the only voter, and has applied its whole log.
 func (r *Replica) Ending() *Ending {
-	_, lastIndex, _ := r.LogRange()
-	servedAlone := r.cfg.SaveWork != nil && r.leader.serving() && r.roster.Voters() == 1
-	if !servedAlone || r.applied != lastIndex {
+	if r.cfg.SaveWork == nil || !r.hasServedAlone() {
 		return nil
 	}
-	return &Ending{r.takeWork(r.table.Now()), r.table.LastToken()}
+	return &Ending{r.takeWork(r.table.Now()), r.table.LastToken(), r.quietTime()}
 }
 
 func (r *Replica) takeWork(now command.Time) Work {

@@ -25,6 +25,8 @@ type Closed struct {
 	Pause fsm.Leases
 	// Grants, unless it is nil, has those leases themselves. Pause is then for a reader that cannot restore them.
 	Grants *workcopy.Grants
+	// Stop lets the next start count the time in between.
+	Stop Stop
 }
 
 // In the record, leases are stored twice. One key has the longest of all, which is all that builds without
@@ -77,17 +79,18 @@ type storedClosed struct {
 	Pause  time.Duration    `json:"pause_ns"`
 	ByName *namedLeases     `json:"by_name,omitempty"`
 	Grants *workcopy.Grants `json:"grants,omitempty"`
+	Stop   Stop             `json:"stop,omitzero"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (c Closed) MarshalJSON() ([]byte, error) {
-	return json.Marshal(storedClosed{c.Node, c.Pause.Longest(), namesOf(c.Pause), c.Grants})
+	return json.Marshal(storedClosed{c.Node, c.Pause.Longest(), namesOf(c.Pause), c.Grants, c.Stop})
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *Closed) UnmarshalJSON(text []byte) error {
 	var s storedClosed
 	err := json.Unmarshal(text, &s)
-	*c = Closed{s.Node, leasesOf(s.Pause, s.ByName), s.Grants}
+	*c = Closed{s.Node, leasesOf(s.Pause, s.ByName), s.Grants, s.Stop}
 	return err
 }

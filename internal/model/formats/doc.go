@@ -58,6 +58,10 @@
 //   - a late mark (internal/join/mandate/latemark.go), the file `closed-*` beside the default data directories.
 //     Version marker: the key `raftlock_late_mark`, 1. Compatible changes: Optional keys can be added. Any other
 //     version is discarded, and a takeover replaces it. See internal/join/mandate/testdata/latemark-version1.json.
+//   - the only voter's stop (internal/consensus/loop/stop.go): the file raftlock-stop.json in a fixed member's data
+//     directory, or the key `stop` in instance/state.json. Version marker: the key `raftlock_stop`, 1. Compatible
+//     changes: Optional keys can be added. Any other version is ignored, and so is a stop that is not the end of the
+//     log. Locks then last longer. See internal/consensus/loop/testdata/stop-version1.json.
 //   - a life (internal/adapter/walstore/life_linux.go), the file `life-*` beside them or in /dev/shm. Version marker:
 //     its first word, 1. Any other text is discarded, and a TTL replaces it. See TestUnlockedFileMustMatchInEachField.
 //   - an instance's greeting to the command (internal/adapter/localsocket/greeting.go), at its socket
@@ -178,6 +182,9 @@
 //     replaces `packed`, the parts are in rows, each under the key `grants` with that digest and its `number`. The
 //     mark's own pause covers them all, so a reader that ignores or drops this key waits for them. See
 //     internal/join/mandate/testdata/grants-version1.json, and grants-version1-rows.json beside it.
+//   - closed.stop, in the record: When the voter stopped, with its own `version`, 1. `at` is a reading of its boot
+//     clock. `watch_ns` and `repeated` say for how long a start on another boot watches the record. A reader that
+//     ignores or drops this key keeps the locks for longer. See internal/join/mandate/testdata/stop-version1.json.
 //   - `stamp`, in the record: The `primary` that answered the read before this write, and the writer's `host`.
 //     It has its own `version`, 1.
 //   - `count`, in the record: For how long waiting instances have seen this write without a renewal

@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/bootclock"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
@@ -33,6 +34,11 @@ type Hooks struct {
 	BadAddress func(addr string) string
 	// Opened receives the node's parts. Open calls it once, before the node runs.
 	Opened func(Parts)
+	// With BootClock, the only voter counts the time for which it was stopped. Stopped receives what the next start
+	// needs as its LastStop. It is called before the storage is closed, and only if a lock is held.
+	BootClock func() bootclock.Instant
+	LastStop  loop.Stop
+	Stopped   func(loop.Stop)
 
 	// testcluster sets these.
 

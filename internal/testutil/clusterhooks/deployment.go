@@ -41,6 +41,8 @@ type DeploymentHooks interface {
 	KeepReleaseWindow()
 	// KeepAddresses lets Restart and RestartEmpty start an instance at its former address.
 	KeepAddresses()
+	// ShareBoot puts the instances that get a new disk from now on on one machine, like pods on one node.
+	ShareBoot()
 	// Connect opens a connection to the client port of an instance, or fails at once if that has ended.
 	Connect(ctx context.Context, address string) (net.Conn, error)
 	// AddressOf returns the address of a running instance.

@@ -1,5 +1,0 @@
-//go:build !linux && !darwin && !windows
-
-package walstore
-
-func bootID() string { return "" }

@@ -106,3 +106,31 @@ func TestSuccessorIsAboveItsPredecessorWhateverTheClockSays(t *testing.T) {
 		}
 	}
 }
+
+func TestGenerationStaysCloseToTheClock(t *testing.T) {
+	begin := func(read *Record, at time.Time, random uint64) Record {
+		reason := Bootstrap
+		if read != nil {
+			reason = WasClosed
+		}
+		r, _ := Successor(read, nil, Record{}, &Claim{Takeover: Takeover{Reason: reason, At: at}, Random: random})
+		return r
+	}
+	const unlucky = 999_999
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	r := begin(nil, now, unlucky)
+	for range 20 { // quick restarts must not add up
+		if now = now.Add(2 * time.Millisecond); begin(nil, now, 0).Generation <= r.Generation {
+			t.Fatalf("a new cluster begins below %d", r.Generation)
+		}
+		closed(&r)
+		r = begin(&r, now, unlucky)
+	}
+	if begin(nil, now, 1).Generation == begin(nil, now, 2).Generation {
+		t.Error("two founders draw one generation")
+	}
+	closed(&r)
+	if setBack := now.Add(-time.Hour); begin(&r, setBack, 1).Generation == begin(&r, setBack, 1001).Generation {
+		t.Error("with a clock that is behind, two takeovers draw from few generations")
+	}
+}

@@ -19,10 +19,16 @@ type MarkFile interface {
 // saveLateMark is for the only voter, when the arbiter has not taken its mark.
 func (c *closer) saveLateMark() error {
 	k, closing := c.host.Self(), c.mark
-	if k.known != nil && c.checkRoom(*k.known, c.grants) == nil {
-		closing.Grants = c.grants
+	last := k.known
+	if last != nil {
+		last = new(*last)
+		last.Closed = closing.Closed
+		c.hideLockNames(last)
+		if closing.Closed = last.Closed; c.checkRoom(*last, c.grants) == nil {
+			closing.Grants = c.grants
+		}
 	}
-	mark, err := mandate.NewLateMark(k.known, k.Generation, closing, startup.RandomID(), c.cfg.Sign)
+	mark, err := mandate.NewLateMark(last, k.Generation, closing, startup.RandomID(), c.cfg.Sign)
 	if err != nil {
 		return err
 	}

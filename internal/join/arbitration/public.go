@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/join/workcopy"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 )
@@ -13,7 +14,14 @@ import (
 // notePublic follows each read. A missing record has no version, so the last answer stands.
 func (a *Keeper) notePublic(version string) {
 	if version != "" {
-		a.isPublic = strings.HasPrefix(version, arbiter.PublicPrefix)
+		a.isPublic, a.hasSeenVersion = strings.HasPrefix(version, arbiter.PublicPrefix), true
+	}
+}
+
+// hideLockNames comes before each write of a record. Until a bucket has shown a version, it may be a public one.
+func (a *Keeper) hideLockNames(r *mandate.Record) {
+	if a.isPublic || !a.hasSeenVersion && !a.hasWorkRows() {
+		r.DropLockNames()
 	}
 }
 

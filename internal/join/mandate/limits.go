@@ -29,6 +29,13 @@ type Closed struct {
 	Stop Stop
 }
 
+// DropLockNames leaves only the longest wait of each bound, which then applies to all locks.
+func (r *Record) DropLockNames() {
+	for _, l := range []*fsm.Leases{&r.Current.TTL, &r.Longest.TTL, &r.Closed.Pause} {
+		*l = fsm.Leases{Others: l.Longest()}
+	}
+}
+
 // In the record, leases are stored twice. One key has the longest of all, which is all that builds without
 // names read and keep. The optional key by_name refines that. So where such a build has written the
 // record, and has got a mandate for any name, the one bound applies to all locks again.

@@ -207,7 +207,15 @@ func TestRestartKeepsTheLogOnlyForGrants(t *testing.T) {
 		old = s.Restart(old)
 		s.servesWithin(15 * time.Second)
 
-		orders := s.acquireMany(testsize.Raced(40, 2_000)) // more than the record takes
+		stored := s.acquire(client.AcquireRequest{LockID: "stored"})
+		if s.Stop(old); bytes.Contains(disk.State, []byte("closed_as")) {
+			t.Error("a stop has kept its log, although the arbiter has the grants")
+		}
+		old = s.Restart(old)
+		s.servesWithin(15 * time.Second)
+		check(t, s.renew(stored))
+
+		orders := s.acquireMany(2_000) // more than the record takes
 		s.Stop(old)
 		s.Restart(old)
 		s.servesWithin(15 * time.Second)

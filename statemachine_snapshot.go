@@ -330,13 +330,15 @@ func (t *table) finishLoad() {
 
 // Recovered returns the first table of a cluster that replaces one which has lost its quorum. It has no waiters, and its
 // tokens are above floor. leases says whether the grants stay as they are, are in doubt, or are dropped. The grants
-// that isRecord accepts record finished work, such as a job's last run, and always stay.
+// that isRecord accepts record finished work, such as a job's last run, and always stay. Released locks are dropped
+// with the grants, because they may have had later holders.
 func (t *table) Recovered(floor int64, leases fsm.Fate, isRecord func(lock, owner string, m command.Metadata) bool) fsm.Machine {
 	next := newTable()
 	next.now, next.lastToken, next.lastSeq, next.freeCount = t.now, max(t.lastToken, floor), t.lastSeq, t.freeCount
 	t.locks.from("", func(l *lockRecord) bool {
 		fate := leases
-		if !l.held() || !l.shared() && isRecord(l.id, l.owner, l.options.pairs()) {
+		isFree, isOver := !l.held(), leases == fsm.RunOut
+		if isFree && !isOver || !isFree && !l.shared() && isRecord(l.id, l.owner, l.options.pairs()) {
 			fate = fsm.Intact
 		}
 		if l.id == fsm.PauseLock || fate == fsm.RunOut {

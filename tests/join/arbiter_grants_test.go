@@ -427,3 +427,27 @@ func TestStopDuringAPauseKeepsThePauseAndReportsNoLoss(t *testing.T) {
 		}
 	})
 }
+
+func TestOldLogShowsNoOutdatedTokenOfAFreeLock(t *testing.T) {
+	arbitrated(t, 1, func(t *testing.T, s *site) {
+		crashed := s.Instances()[0]
+		check(t, s.hold(s.remote, "order", usualTTL).Release(t.Context()))
+		s.Kill(crashed)
+		s.getsReady(s.Start(""))
+		s.remote = s.Instances()[0].Client()
+		later := s.awaitLock(s.remote, "order", usualTTL)
+		check(t, later.Release(t.Context()))
+		s.Stop(s.Instances()...)
+		s.getsReady(s.Restart(crashed))
+		found, err := s.Instances()[0].Client().GetLocks(t.Context(), &client.GetLocksRequest{})
+		check(t, err)
+		if began := s.record().Began; began.Reason != mandate.WasClosed || !began.FromLog {
+			t.Fatalf("the generation began with %+v", began)
+		}
+		for _, l := range found.Locks {
+			if l.LockID == "order" && l.Version < later.Token() {
+				t.Errorf("the lock has token %d after %d", l.Version, later.Token())
+			}
+		}
+	})
+}

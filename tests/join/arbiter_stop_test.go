@@ -75,6 +75,19 @@ func TestReplicasThatAllStopWaitForNoSuccessor(t *testing.T) {
 	}
 }
 
+// The newcomers have only applied for the secret, so no voter has heard from them yet.
+func TestVotersThatAllStopWaitForSuccessorsThatHaveStarted(t *testing.T) {
+	withoutJoin(t, 3, func(t *testing.T, s *site) {
+		s.Arbiter().Delay(2 * time.Millisecond)
+		time.Sleep(5 * time.Second)
+		old, fresh := s.Instances(), start(s.Deployment, 3)
+		time.Sleep(20 * time.Millisecond)
+		s.Stop(old...)
+		s.grantsWithin(time.Second, fresh[0].Client())
+		s.beganBy(mandate.Bootstrap)
+	})
+}
+
 // As long as one replica runs on, a rollout may bring successors, and three voters are safer than one.
 func TestVotersStillWaitForSuccessorsBesideAReplicaThatRunsOn(t *testing.T) {
 	withoutJoin(t, 3, func(t *testing.T, s *site) {

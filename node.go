@@ -253,10 +253,10 @@ func (n *Node) StateHash(ctx context.Context) (index, hash uint64, err error) {
 // transport and the storage. It returns the first error from closing those. Further calls wait for
 // the first, and return the same result.
 //
-// Before that, Close waits up to 3 s for work under a lock, and for its release, by [the rules of
-// each Close]. A job's run gets no further time to drain. Close releases no lock that is still in use.
+// Before that, Close waits for work under a lock, and for its release, by [the rule by which all
+// work ends]. Close releases no lock that is still in use.
 //
-// [the rules of each Close]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#closing
+// [the rule by which all work ends]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#how-work-ends
 func (n *Node) Close() error {
 	n.local.AwaitReleases()
 	limit := n.life.Clock.NewTimer(closeLimit)

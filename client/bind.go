@@ -3,7 +3,10 @@ package client
 import (
 	"container/list"
 	"context"
+	"errors"
 	"sync/atomic"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // Bind returns a context for one piece of work under the hold, such as a request. The context has
@@ -17,16 +20,33 @@ import (
 // lock.
 func (h *Held) Bind(ctx context.Context) (_ context.Context, cancel context.CancelCauseFunc) {
 	work, end := context.WithCancelCause(ctx)
-	hooks := make([]*list.Element, len(h.set))
-	for i, l := range h.set {
-		hooks[i] = l.onEnd(end)
-	}
 	outer := outerWork(ctx)
-	return &workContext{Context: work, outer: outer, set: h.set, token: h.Token(), whole: &h.ctx, runs: h.runsInside(outer)}, func(cause error) {
-		end(cause)
-		for i, l := range h.set {
-			l.removeHook(hooks[i])
-		}
+	piece := &workContext{Context: work, cancel: end, outer: outer, set: h.set, token: h.Token(), whole: &h.ctx, runs: h.runsInside(outer)}
+	hooks := make([]*list.Element, len(h.set))
+	piece.hook(hooks)
+	return piece, func(cause error) { piece.endPiece(cause, hooks) }
+}
+
+// endPiece cancels work under Bind. The cause may say that its turn under the lock is over, although the hold goes on.
+// Any other is a planned end, so the runs inside it must still hear of the lease.
+func (c *workContext) endPiece(cause error, hooks []*list.Element) {
+	c.cancel(cause)
+	switch {
+	case errors.Is(cause, ErrLockLost), errors.Is(cause, ErrNotLockOwner):
+		c.state.Unlock(cause)
+	case c.state.HasInner():
+		go func() {
+			callctx.AwaitRuns(c)
+			c.unhook(hooks)
+		}()
+		return
+	}
+	c.unhook(hooks)
+}
+
+func (c *workContext) unhook(hooks []*list.Element) {
+	for i, l := range c.set {
+		l.removeHook(hooks[i])
 	}
 }
 

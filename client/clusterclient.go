@@ -86,7 +86,7 @@ func (c *clusterClient) callLock(ctx context.Context, op string, fault *input.Fa
 // endsAt is the phase of a Close that ends a lock call. A plain wait ends before the others, because nobody would
 // release its grant. A hold checks its grant itself, and work under a lock may be what Close waits for.
 func endsAt(ctx context.Context, waits bool) shutdown.Phase {
-	if waits && callctx.OptionsOf(ctx).Request == nil && ctx.Value(workKey{}) == nil {
+	if waits && callctx.OptionsOf(ctx).Request == nil && ctx.Value(callctx.WorkKey{}) == nil {
 		return shutdown.Releasing
 	}
 	return shutdown.Withdrawing

@@ -122,8 +122,7 @@ func (c *clusterClient) Release(ctx context.Context, req *ReleaseRequest) (*Rele
 	req, missing := input.Present(req)
 	answer, result := new(grpcclient.LockResult), new(ReleaseResult)
 	if hasHadAnAnswer := c.DefaultTTL() != 0; hasHadAnAnswer { // otherwise it holds no lock, and Close must not wait for an address that is wrong
-		c.Releases().Expect(result)
-		defer c.Releases().Done(result)
+		defer c.Releases().EndCall(c.Releases().BeginCall())
 	}
 	c.Withdrawals.Releasing(req.LockID, req.ClientID, req.Version)
 	f := c.callLock(ctx, "Release", cmp.Or(missing, checkRelease(req)), &grpcclient.LockRequest{

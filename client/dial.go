@@ -39,9 +39,9 @@ import (
 // calls, with an error that names both clusters. To use a new cluster at the same addresses, call
 // Dial again; see [ErrClusterReplaced].
 //
-// Close first gives a run of a scheduled job or of [Once] the rest of its time to drain, by default
-// 20 s. It then waits up to 3 s for releases in progress, and for work under [Do], [Lead] or a mutex.Set
-// whose context is done. A lock that is still in use is left to expire. Close then fails the calls in
+// Close first waits for the runs of scheduled jobs and of [Once], and for work under a lock whose context
+// has ended, by default for up to 20 s. Releases in progress, and work under [Do] or a mutex.Set with a live
+// context, get 3 s. A lock that is still in use is left to expire, with a warning. Close then fails the calls in
 // flight with [ErrClientClosed], withdraws those that have a RequestID and may have been applied, and
 // closes the connections. That takes another three seconds at most.
 //

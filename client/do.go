@@ -21,6 +21,9 @@ import (
 // get the lock, and its cause wraps [ErrLockLost]. Pass the fencing token with every read and write
 // that the lock protects.
 //
+// If ctx is cancelled, Do also keeps the lock for up to 20 s while work under other locks that fn has
+// started in goroutines stops or finishes its run.
+//
 // The deadline of ctx covers both the wait and fn, so use [WithWait] to leave fn enough time.
 //
 // Do returns fn's error, joined with ErrLockLost if it detected that the lock was lost. A frozen
@@ -61,6 +64,8 @@ const (
 func workUnder(ctx context.Context, h *Held, fn func(context.Context, int64) error, wait releaseWait) (result, loss error) {
 	defer h.lease.releases().Done(&h.ctx)                                // see holdOptions.forWork
 	defer func() { _ = afterWork(ctx, h.lease.client, h.set.release) }() // it goes on after a failure
+	callctx.Enter(&h.ctx)
+	defer callctx.Exit(&h.ctx)
 	result, loss = fn(&h.ctx, h.Token()), h.set.loss()
 	if succeeded := result == nil && loss == nil && ctx.Err() == nil; succeeded && wait == awaitOrder {
 		ctx = earlyrelease.Allow(ctx)
@@ -92,19 +97,22 @@ func DoWithLock(
 	if h, ok := handle.(*lockHandle); ok {
 		h.withinTTL = true
 	}
-	defer closeAfterWork(ctx, client, handle)
+	var work *workContext
+	defer func() { closeAfterWork(ctx, client, handle, work) }()
 	if err := handle.Acquire(ctx, ttl, false); err != nil {
 		return err
 	}
-	work, cancel := context.WithCancelCause(ctx)
-	defer cancel(errReleased)
+	work = heldContext(ctx, handle)
+	defer work.leaseEnded(errReleased)
 	own := clock.Of(handle)
 	if left, ok := new(horizon).left(handle, own.Now()); ok {
-		timer := own.AfterFunc(left, func() { cancel(errExpired) })
+		timer := own.AfterFunc(left, work.expire)
 		defer timer.Stop()
 	}
-	err = fn(heldContext(ctx, work, cancel, handle))
-	return withLoss(err, lossOf(ctx, work, handle, nil))
+	callctx.Enter(work)
+	defer callctx.Exit(work)
+	err = fn(work)
+	return withLoss(err, lossOf(ctx, work.Context, handle, nil))
 }
 
 // RunWithLock is like [Do], but the caller chooses the client ID, the TTL and the renewal interval.
@@ -131,7 +139,8 @@ func RunWithLock(
 	if h, ok := handle.(*lockHandle); ok {
 		h.underWork = true
 	}
-	defer closeAfterWork(ctx, client, handle)
+	var work *workContext
+	defer func() { closeAfterWork(ctx, client, handle, work) }()
 	renewer, err := NewAutoRenewerFunc(handle, interval, ttl) // before the lock is taken: it refuses bad arguments
 	if err != nil {
 		return err
@@ -139,24 +148,26 @@ func RunWithLock(
 	if err := handle.Acquire(ctx, ttl, true); err != nil {
 		return err
 	}
-	work, cancel := context.WithCancelCause(ctx)
-	defer cancel(errReleased)
+	work = heldContext(ctx, handle)
+	defer work.leaseEnded(errReleased)
 	renewer.Start(context.WithoutCancel(ctx)) // the lock is kept until fn has returned
 	defer func() { _ = afterWork(ctx, client, renewer.Stop) }()
-	go watch(work, cancel, handle, renewer)
-	err = fn(heldContext(ctx, work, cancel, handle))
-	return withLoss(err, lossOf(ctx, work, handle, renewer.Err()))
+	go watch(work, handle, renewer)
+	callctx.Enter(work)
+	defer callctx.Exit(work)
+	err = fn(work)
+	return withLoss(err, lossOf(ctx, work.Context, handle, renewer.Err()))
 }
 
 // watch ends the work when its renewer gives up, and at the end of the lock,
 // whatever keeps the renewer: a renewal may hang beyond its context.
-func watch(work context.Context, cancel context.CancelCauseFunc, handle LockHandle, renewer AutoRenewer) {
+func watch(work *workContext, handle LockHandle, renewer AutoRenewer) {
 	own := clock.Of(handle)
 	var end horizon
 	for {
 		left, tells := end.left(handle, own.Now())
 		if !handle.IsHeld() || tells && left <= 0 {
-			cancel(cmp.Or(renewer.Err(), errExpired))
+			work.leaseEnded(cmp.Or(renewer.Err(), errExpired))
 			return
 		}
 		timer := own.NewTimer(left)
@@ -170,9 +181,9 @@ func watch(work context.Context, cancel context.CancelCauseFunc, handle LockHand
 			continue
 		case <-renewer.Done():
 			if err := renewer.Err(); err != nil {
-				cancel(err)
+				work.leaseEnded(err)
 			}
-		case <-work.Done():
+		case <-work.Context.Done():
 		}
 		timer.Stop()
 		return
@@ -192,31 +203,34 @@ func afterWork(ctx context.Context, c RaftLockClient, end func(context.Context) 
 	return end(ctx)
 }
 
-// closeAfterWork ends what heldContext has begun.
-func closeAfterWork(ctx context.Context, c RaftLockClient, handle LockHandle) {
-	if own, ok := handle.(*lockHandle); ok {
-		defer own.last().releases().Done(own)
+// closeAfterWork closes a handle, and ends what heldContext has begun, unless work is nil.
+func closeAfterWork(ctx context.Context, c RaftLockClient, handle LockHandle, work *workContext) {
+	if work != nil {
+		defer work.Releases().Done(work)
 	}
 	_ = afterWork(ctx, c, handle.Close) // it goes on after a failure
 }
 
 // heldContext is the context of work under a handle's lock.
-func heldContext(parent, work context.Context, cancel context.CancelCauseFunc, handle LockHandle) context.Context {
-	var set holderSet
-	var token int64
-	if own, ok := handle.(*lockHandle); ok {
-		set, token = holderSet{own.last()}, own.last().version
-		set.onEnd(cancel) // only the lease corrects its timer after a sleep
-		own.last().releases().Expect(own)
-	} else if lock := handle.Lock(); lock != nil {
-		token = lock.Version
-	}
-	return &workContext{Context: work, outer: outerWork(parent), set: set, token: token, lookOwn: func() {
+func heldContext(parent context.Context, handle LockHandle) *workContext {
+	work := &workContext{outer: outerWork(parent)}
+	work.Context, work.cancel = context.WithCancelCause(parent)
+	work.lookOwn = func() {
 		if !handle.IsHeld() {
-			cancel(errExpired)
+			work.expire()
 		}
-	}}
+	}
+	if own, ok := handle.(*lockHandle); ok {
+		work.set, work.token = holderSet{own.last()}, own.last().version
+		work.hook(nil) // only the lease corrects its timer after a sleep
+		work.Releases().Expect(work)
+	} else if lock := handle.Lock(); lock != nil {
+		work.token = lock.Version
+	}
+	return work
 }
+
+func (c *workContext) expire() { c.leaseEnded(errExpired) }
 
 // lossOf is how a handle has lost its lock; nil if it has not. The work's cause comes first,
 // so that the caller is told once. A cause of its parent is about another lock.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -93,7 +94,7 @@ var (
 
 	// ErrLockLost means that a hold ended without a release, for example because it could not be
 	// renewed before it expired. Stop the work, because another caller may get the lock.
-	ErrLockLost = errors.New("lock lost")
+	ErrLockLost = callctx.ErrLockLost
 
 	// ErrMaxHold means that a lock was held for as long as WithMaxHold allows. The error also wraps
 	// ErrLockLost.

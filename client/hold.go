@@ -20,7 +20,7 @@ import (
 type HoldOption func(*holdOptions)
 
 type holdOptions struct {
-	// forWork: workUnder will release the hold. A Close expects that from before the grant is accepted, so it misses none.
+	// forWork: the hold is for one function, and is released after it. A Close expects that from before the grant is accepted, so it misses none.
 	forWork bool
 
 	ttl     time.Duration // 0 unless it was chosen; req has the default
@@ -154,7 +154,9 @@ type Held struct {
 // Locks are not reentrant. If ctx belongs to a hold of the same lock, a waiting call logs a
 // warning, and its error says that the caller already holds the lock.
 //
-// Call Release before you close the client. A closed client cannot renew or release, so the lock is
+// The context of a hold does not end with ctx. Inside other work, such as a job or a leader, use [Held.Bind].
+//
+// Call Release before you close the client, which does not wait for a hold. A closed client cannot renew or release, so the lock is
 // lost at its next renewal. If you wrap the client, follow the rules at [RaftLockClient].
 //
 // All holds of a client share one timer. With 64 or more holds, renewals are sent slightly early
@@ -241,8 +243,8 @@ func (o *holdOptions) hold(ctx, parent context.Context, c RaftLockClient, begun 
 		set, err := o.takeAll(ctx, c, begun)
 		if err == nil {
 			work, cancel := context.WithCancelCause(parent)
-			set.onEnd(cancel)
-			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, outer: outerWork(parent), set: set, token: set.token()}}
+			h := &Held{lease: set.of(o.req.LockID), set: set, ctx: workContext{Context: work, cancel: cancel, outer: outerWork(parent), set: set, token: set.token()}}
+			h.ctx.hook(nil)
 			if check != nil {
 				guard(func() holderSet { return set }, func() { err = check(h) })
 			}

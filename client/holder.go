@@ -74,7 +74,7 @@ type holder struct {
 
 		diagnosis *pb.Loss // why it has run out; nil if that is not known
 
-		hooks list.List       // of context.CancelCauseFunc; see onEnd
+		hooks list.List       // of leaseHook
 		life  context.Context // nil unless life was called
 		slept chan struct{}   // one slot, never closed; nil unless sleeps was called
 
@@ -163,11 +163,22 @@ func (l *holder) begin(o *offer, keep bool) bool {
 	})
 }
 
-// onEnd has cancel called with the cause when the lease ends, before anybody can see that it has.
-// It may be called more than once, and concurrently. The result is for removeHook.
+// leaseHook hears why a lease ends, before anybody can see that it has. It may be called more than once, and concurrently.
+type leaseHook interface{ leaseEnded(cause error) }
+
+type hookFunc func(cause error)
+
+func (f hookFunc) leaseEnded(cause error) { f(cause) }
+
+// onEnd is addHook for a function.
 func (l *holder) onEnd(cancel context.CancelCauseFunc) *list.Element {
+	return l.addHook(hookFunc(cancel))
+}
+
+// addHook returns the argument for removeHook.
+func (l *holder) addHook(h leaseHook) *list.Element {
 	l.mu.Lock()
-	hook, over := l.mu.hooks.PushBack(cancel), l.mu.over
+	hook, over := l.mu.hooks.PushBack(h), l.mu.over
 	l.mu.Unlock()
 	if over != nil {
 		l.runHooks(over)
@@ -175,7 +186,7 @@ func (l *holder) onEnd(cancel context.CancelCauseFunc) *list.Element {
 	return hook
 }
 
-// removeHook undoes onEnd. It may be called again.
+// removeHook undoes addHook. It may be called again.
 func (l *holder) removeHook(hook *list.Element) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,7 +204,7 @@ func (l *holder) runHooks(cause error) {
 		if hook == nil {
 			return
 		}
-		hook.Value.(context.CancelCauseFunc)(cause)
+		hook.Value.(leaseHook).leaseEnded(cause)
 		l.removeHook(hook)
 	}
 }

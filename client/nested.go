@@ -18,7 +18,7 @@ const nestedAfter = time.Second
 // holderIn returns the holder of a lock under which the work with this context runs, or nil.
 func holderIn(ctx context.Context, lockID string) *holder {
 	for {
-		work, ok := ctx.Value(workKey{}).(*workContext)
+		work, ok := ctx.Value(callctx.WorkKey{}).(*workContext)
 		if !ok {
 			return nil
 		}

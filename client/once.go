@@ -55,8 +55,9 @@ const (
 //
 // fn gets a context and a fencing token, as in Do. Success means that fn returned nil
 // before its context ended. So that a shutdown repeats no run, that context lasts 20 s longer if
-// ctx is cancelled or the embedded member closes, and Close waits for the run. There is no such
-// delay for a deadline, for a lost lock, or if ctx is that of work under another lock.
+// ctx is cancelled or the client closes. Close waits for the run, and the locks around it stay held.
+// There is no such delay for a deadline, or if its lock or one around it is lost or released. Inside
+// a job's run, it shares the time of that run.
 //
 // The job runs at least once, not exactly once: if the process dies right after fn returns, fn runs
 // again. To prevent duplicates, store the date of the run in the same transaction as its result,
@@ -122,10 +123,15 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	if err != nil || done {
 		return false, err
 	}
-	run := callctx.NewRun(ctx, j.clock, callctx.DrainOf(ctx))
+	drain := callctx.DefaultDrain
+	if callctx.OnceOf(ctx).NoDrain {
+		drain = 0
+	}
+	run := callctx.NewRun(ctx, j.clock, drain)
 	defer run.End()
 	work, cancel := withDeadlineOf(ctx, run)
 	defer cancel()
+	j.options.forWork = true
 	h, err := j.options.hold(ctx, work, j.client, begun, func(h *Held) error { return j.checkDue(h, before, begun) })
 	if errors.Is(err, errNotNeeded) {
 		return false, nil
@@ -133,17 +139,28 @@ func (j *job) run(ctx context.Context, fn func(context.Context, int64) error) (r
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = afterWork(ctx, j.client, h.Release) }() // also when fn panics
-	if !run.Begin(&h.ctx) {
-		return false, fmt.Errorf("did not run job %q: %w", j.options.req.LockID, cmp.Or(ctx.Err(), ErrClientClosed))
-	}
+	err, _ = workUnder(ctx, h, func(context.Context, int64) error {
+		if ran = run.Begin(&h.ctx); !ran {
+			return fmt.Errorf("did not run job %q: %w", j.options.req.LockID, cmp.Or(ctx.Err(), ErrClientClosed))
+		}
+		return j.attempt(run, h, fn)
+	}, awaitCommit)
+	return ran, err
+}
+
+// attempt calls fn, and records its success.
+func (j *job) attempt(run *callctx.Run, h *Held, fn func(context.Context, int64) error) error {
+	name := j.options.req.LockID
 	if err := fn(&h.ctx, h.Token()); err != nil || h.Err() != nil {
-		return true, withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"
+		if run.TakeWarning() {
+			j.log.Logger().Warn("a run of Once has not finished in its time to stop, so the next call repeats it", "lock", name)
+		}
+		return withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"
 	}
 	if err := j.record(h); err != nil {
-		return true, fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", j.options.req.LockID, err)
+		return fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", name, err)
 	}
-	return true, nil
+	return nil
 }
 
 // withDeadlineOf gives a run the deadline of its caller: a time limit is no shutdown.

@@ -71,8 +71,7 @@ func (d *setDiscard) start(asked *discardRequest) {
 // run goes on until a batch has a failure, so an outage costs one batch at a time.
 func (d *setDiscard) run() {
 	own, releases := d.set[0].clock, d.set[0].releases()
-	releases.Expect(d) // a Close waits for the next batches, too
-	defer releases.Done(d)
+	defer releases.EndCall(releases.BeginCall()) // a Close waits for the next batches, too
 	for len(d.left) > 0 && own.Now().Before(d.until) {
 		if !d.releaseBatch() {
 			d.failures++

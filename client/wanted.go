@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"sync"
+
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // Wanted returns a channel that is closed as soon as the lock has a waiter. With [And], a waiter
@@ -26,7 +28,7 @@ func (h *Held) Wanted() <-chan struct{} { return h.ctx.listen() }
 // must be that function's context, or derived from it. With nested locks, it applies to the
 // innermost one. If ctx belongs to no lock, Wanted returns nil.
 func Wanted(ctx context.Context) <-chan struct{} {
-	if work, ok := ctx.Value(workKey{}).(*workContext); ok {
+	if work, ok := ctx.Value(callctx.WorkKey{}).(*workContext); ok {
 		return work.listen()
 	}
 	return nil

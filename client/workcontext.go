@@ -17,6 +17,8 @@ import (
 // It is used by pointer: comparing two values would panic.
 type workContext struct {
 	context.Context
+	cancel  context.CancelCauseFunc // of that context
+	state   callctx.WorkState
 	outer   *workContext   // of work under another lock, whose end ends this one; may be nil
 	set     holderSet      // empty under a handle of the program
 	token   int64          // of the set, or of that handle
@@ -28,12 +30,9 @@ type workContext struct {
 	looked  lastLook // of the set; Bind uses that of whole
 }
 
-// workKey finds the nearest workContext, also through contexts that were derived from it.
-type workKey struct{}
-
 // outerWork returns the work under a lock that parent belongs to, or nil.
 func outerWork(parent context.Context) *workContext {
-	outer, ok := parent.Value(workKey{}).(*workContext)
+	outer, ok := parent.Value(callctx.WorkKey{}).(*workContext)
 	if !ok || parent.Done() == nil {
 		return nil
 	}
@@ -43,7 +42,7 @@ func outerWork(parent context.Context) *workContext {
 // isUnderLock reports whether ctx belongs to work that still has a lock of the client with these
 // releases. Work that was told to stop cleans up with context.WithoutCancel, which outerWork does not see through.
 func isUnderLock(ctx context.Context, releases *callctx.Releases) bool {
-	work, ok := ctx.Value(workKey{}).(*workContext)
+	work, ok := ctx.Value(callctx.WorkKey{}).(*workContext)
 	if !ok {
 		return false
 	}
@@ -52,11 +51,8 @@ func isUnderLock(ctx context.Context, releases *callctx.Releases) bool {
 }
 
 func (c *workContext) Value(key any) any {
-	if key == (workKey{}) || key == (diagnostics.ScopeKey{}) {
+	if key == (callctx.WorkKey{}) || key == (diagnostics.ScopeKey{}) {
 		return c
-	}
-	if key == (callctx.ReleasesKey{}) && len(c.set) > 0 {
-		return c.set[0].releases()
 	}
 	if asked, ok := key.(grantinfo.Key); ok && len(c.set) > 0 && asked.Token == c.token {
 		return c.forFence()

@@ -3,10 +3,12 @@ package embed
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/backend"
+	"github.com/raftlock/raftlock/internal/serve/graceful"
 	"github.com/raftlock/raftlock/metrics"
 )
 
@@ -14,8 +16,8 @@ import (
 // (nonmember.go), or an instance with automatic membership (join.go).
 // Member and lockservice.Config explain most methods.
 type core interface {
+	graceful.Core
 	Name() string
-	Client() client.Client
 	Node() *raftlock.Node
 	ClusterID() string
 	Leader() (name, clientAddress string)
@@ -31,14 +33,9 @@ type core interface {
 	notReady(ended error) error
 
 	Ready() <-chan struct{}
-	Done() <-chan struct{}
 	Err() error
 	// Leave waits for a successor, where the mode has one. The core serves until Close.
 	Leave()
-	// Drain is Leave for a shutdown. AwaitDrains serves the other closing instances, if this is their last voter.
-	Drain()
-	AwaitDrains()
-	Close() error
 	// IsMarkingClosed reports whether Close is waiting for the arbiter, which has a time limit of its own.
 	IsMarkingClosed() bool
 }
@@ -48,7 +45,7 @@ func anyLeader() (name, clientAddress string) { return "unknown", "" }
 
 // explainByHealth is core.notReady for a backend that can say what it lacks.
 func explainByHealth(b backend.Backend, ended error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	health, err := b.Health(ctx, &client.HealthRequest{})
 	if err == nil {

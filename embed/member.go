@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/internal/adapter/walstore"
 	"github.com/raftlock/raftlock/internal/base/logname"
 	"github.com/raftlock/raftlock/internal/call/admission"
-	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/serve/graceful"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -27,11 +27,8 @@ var (
 	_ raftlock.Transport = (*peerwire.Transport)(nil)
 )
 
-// closeLimit bounds Close; drainLimit is what calls that run get of it.
-const (
-	closeLimit = 5 * time.Second
-	drainLimit = time.Second
-)
+// closeLimit bounds the last steps of Close.
+const closeLimit = 5 * time.Second
 
 // A Member is a running instance of a lock cluster. Despite the name, it may be a non-member, which
 // stores no locks; see [Member.IsMember]. It is safe for concurrent use.
@@ -208,12 +205,13 @@ func (m *Member) ServingHandler() http.Handler { return m.service.ProbeHandler(l
 // An instance that calls Leave at its start never votes or takes over, which suits a developer's machine.
 func (m *Member) Leave() { m.core.Leave() }
 
-// Close shuts the instance down gracefully, by [the rules of each Close]. It first does what
-// [Member.Leave] does. It then gives the runs of jobs their time to drain, by default 20 s from the end
-// of their context, and other work under a lock 3 s.
+// Close shuts the instance down gracefully, by [the rule by which all work ends]. It does what
+// [Member.Leave] does, and waits for the runs of jobs, and for work under a lock whose context has ended.
+// By default, they have 20 s from the call of Close, or from the end of the context of [Run].
+// Close cancels no other work, so end its context first.
 //
 // If all instances stop together, the last voter then serves until the others have come this far, too.
-// Unless they use [Run], it waits for each only until LeaveTimeout has passed since its Leave.
+// For one that has only called Leave, it waits until LeaveTimeout has passed since that call.
 //
 // Next, the member reports itself as unhealthy, and rejects new remote calls. It redirects waiting
 // callers to another member, where they keep their queue positions, and lets other calls finish.
@@ -224,13 +222,11 @@ func (m *Member) Leave() { m.core.Leave() }
 // Close does not release locks that are still in use; they expire with their TTL. It is safe to
 // call Close more than once.
 //
-// [the rules of each Close]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#closing
+// [the rule by which all work ends]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#how-work-ends
 func (m *Member) Close() error {
 	m.closing.Do(func() {
 		m.running.Store(false)
-		m.core.Leave()
-		callctx.AwaitReleases(m.Client(), m.Done())
-		m.core.AwaitDrains()
+		graceful.AwaitWork(m.core)
 		go func() {
 			defer close(m.closed)
 			m.err = m.close()
@@ -253,10 +249,7 @@ func (m *Member) Close() error {
 }
 
 func (m *Member) close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), drainLimit)
-	defer cancel()
-	_ = m.service.Drain(ctx) // with api; the node fails the calls that are late
-	err := m.core.Close()
+	err := graceful.End(m.core, m.service) // with api
 	if m.outlet != nil {
 		m.outlet.close()
 	}

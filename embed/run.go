@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/raftlock/raftlock/internal/base/logname"
+	"github.com/raftlock/raftlock/internal/serve/graceful"
 )
 
 // Run opens a member, calls fn, and closes the member when fn has returned. It is all that most services need:
@@ -25,7 +26,8 @@ import (
 // fn's context ends with ctx, or when the member fails. When ctx ends, the instance also hands its vote
 // to another, as in [Member.Leave]. Its locks keep working while fn finishes its work. If all instances
 // stop together, Run returns in the last voter only when fn has returned in all of them.
-// Run also waits for a job's run in progress, even in another goroutine: see [Member.Close].
+// Run also waits for a job's run, and for work under a lock that was told to stop, even in another goroutine.
+// Their time counts from the end of ctx: see [Member.Close].
 //
 // Run returns the errors of fn, of the member and of Close. If ctx was canceled, and fn returns
 // just that error, the shutdown was an ordinary one, and Run returns nil.
@@ -47,7 +49,7 @@ func Run(ctx context.Context, cfg Config, fn func(ctx context.Context, member *M
 	watcher.Go(func() {
 		select {
 		case <-working.Done():
-			m.core.Drain()
+			graceful.Begin(m.core)
 		case <-m.Done():
 			stop(m.Err())
 		}

@@ -80,8 +80,8 @@
 // context.Cause(ctx), without wrapping it. OnError receives any other error. That includes wrapped context
 // errors, because a checkpoint that mistakenly uses the cancelled context fails that way.
 //
-// If work has not returned 30 s after its context ended, OnError receives group.ErrStuck. The work keeps its
-// lock, and does not delay other items.
+// If work has not returned 30 s after its context ended, OnError receives group.ErrStuck. A run of a job
+// inside it adds its time to drain. The work keeps its lock, and does not delay other items.
 //
 // After an outage, work with WithSticky may restart on another instance. In a rollout, stopping old instances
 // first causes more moves, especially in a small group.

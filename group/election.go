@@ -41,8 +41,9 @@ func NewElection(locks client.RaftLockClient, name string, opts ...Option) *Elec
 // the lock and queues again, unless the error is marked with [client.Permanent].
 //
 // Unlike with Lead, fn may only start the work. If fn returns nil, or is nil, the instance leads until
-// ctx ends, it resigns, or it loses the lock, and fn's context lasts as long. Run then releases the lock
-// without waiting for that work, so let fn block if the work needs time to stop.
+// ctx ends, it resigns, or it loses the lock, and fn's context lasts as long. Run then keeps the lock
+// while jobs and other work under locks stop, if they have that context. It cannot wait for a plain
+// goroutine, so let fn block if one needs time to stop.
 //
 // After [Election.Resign], Run discards fn's result and queues again. A second concurrent call of Run
 // returns an error.
@@ -102,8 +103,8 @@ func (e *Election) IsLeader() bool {
 	return t != nil && t.held.Err() == nil
 }
 
-// Resign cancels the context of the leader's function, and returns immediately. When that function
-// returns, the next candidate becomes the leader, or this instance again if there is no other.
+// Resign cancels the context of the leader's function, and returns immediately. When that function and the work
+// inside it have returned, the next candidate becomes the leader, or this instance again if there is no other.
 // Resign does nothing if this instance is not the leader.
 func (e *Election) Resign() {
 	if t := e.term.Load(); t != nil {

@@ -30,8 +30,8 @@ var (
 	// ErrRemoved is like ErrMoved, but for an item that was removed from this instance's list.
 	ErrRemoved = fmt.Errorf("group: the item was removed from the list: %w", context.Canceled)
 	// ErrStuck is reported to OnError, once, if work has not returned 30 s after its context was
-	// cancelled. The work keeps its lock unless the lock was lost. Restart the process to free the
-	// item.
+	// cancelled, and the runs of jobs inside it have ended. The work keeps its lock unless the lock
+	// was lost. Restart the process to free the item.
 	ErrStuck = errors.New("group: the work does not stop")
 
 	// errReturned is reported for work that has returned nil before its context ended.
@@ -229,11 +229,12 @@ func onlyEchoes(ctx context.Context, err error) bool {
 func (s *spreader) supervise(held, unfinished context.Context, r *run) {
 	r.giveWay(held)
 	r.advance(stopping)
-	cause := context.Cause(held)
+	cause, told := context.Cause(held), s.clock.Now()
 	s.log.stopped(cause)
+	callctx.AwaitRuns(callctx.WorkOf(held)) // a job that drains is not stuck
 	if s.clock.Sleep(unfinished, stuckAfter) {
 		r.advance(stuck)
-		s.report(r.item, fmt.Errorf("%w: its context was cancelled %v ago (%v); restart the process to free the item", ErrStuck, stuckAfter, cause))
+		s.report(r.item, fmt.Errorf("%w: its context was cancelled %v ago (%v); restart the process to free the item", ErrStuck, s.clock.Now().Sub(told).Round(time.Second), cause))
 	}
 }
 

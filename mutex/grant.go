@@ -3,6 +3,7 @@ package mutex
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -17,10 +18,11 @@ type grant struct {
 	clientID string
 	wrapped  bool // see verify; never with Keep, whose callers enter without a call
 	since    time.Time
-	wanted   <-chan struct{} // nil if the grant is for one use
-	closing  <-chan struct{} // closed when the Close of its client begins; nil if the grant is for one use
-	released func()          // tells the Set; it may be called again
-	lookedAt int             // uses at the last answer to its keeper, which alone needs this
+	wanted   <-chan struct{}     // nil if the grant is for one use
+	closing  <-chan struct{}     // closed when the Close of its client begins; nil if the grant is for one use
+	released func()              // tells the Set; it may be called again
+	last     atomic.Pointer[use] // the latest whose work has begun
+	lookedAt int                 // uses at the last answer to its keeper, which alone needs this
 
 	// The Set's mutex guards these.
 	uses      int
@@ -58,6 +60,14 @@ func (s *Set) adopt(e *entry, g *grant) {
 			s.tend(e, g)
 		}()
 	}
+}
+
+// Work implements callctx.Worker.
+func (g *grant) Work() callctx.Work {
+	if u := g.last.Load(); u != nil {
+		return u.ctx
+	}
+	return nil
 }
 
 // isWanted needs the Set's mutex.

@@ -204,7 +204,7 @@ func (s *Set) lockedUse(name string) (*use, error) {
 // in the background.
 //
 // Close may be called again. It does not close the client. If you close an embedded member first,
-// the Set releases its idle locks, and the member waits up to 3 s for work whose context has ended.
+// the Set releases its idle locks, and the member waits up to 20 s for work whose context has ended.
 func (s *Set) Close(ctx context.Context) error {
 	for _, u := range s.shut() {
 		u.cancel(ErrClosed)

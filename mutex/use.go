@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/earlyrelease"
 )
 
@@ -44,7 +45,7 @@ type use struct {
 	answer   chan error    // gets one value when somebody else takes it from the queue
 	passed   int           // how many later callers were served first
 	grant    *grant
-	ctx      context.Context         // of its work; nil until that begins
+	ctx      callctx.Work            // of its work; nil until that begins
 	cancel   context.CancelCauseFunc // calls the caller's context, so never call it under the mutex
 	byName   bool                    // it waits for an Unlock
 	limit    *clock.Timer            // nil without WithMaxHold
@@ -102,12 +103,14 @@ func (s *Set) begin(u *use) error {
 		cancel(ErrClosed)
 		return ErrClosed
 	}
-	u.ctx, u.cancel, u.byName = work, cancel, u.how != byDo
+	u.ctx, u.cancel, u.byName = callctx.WorkOf(work), cancel, u.how != byDo
+	u.grant.last.Store(u)
 	u.grant.uses++
 	if s.maxHold > 0 {
 		u.limit = new(s.clock.AfterFunc(s.maxHold, func() { s.overstay(u) }))
 	}
 	s.mu.Unlock()
+	callctx.Enter(u.ctx)
 	return nil
 }
 
@@ -127,6 +130,7 @@ func (s *Set) overstay(u *use) {
 // that has ended. It returns how the lock was lost, and how that release has failed.
 func (s *Set) leave(ctx context.Context, u *use, succeeded bool) (loss, failure error) {
 	e, g := u.entry, u.grant
+	callctx.Exit(u.ctx)
 	ended := u.ctx.Err()
 	if ended != nil {
 		succeeded = false

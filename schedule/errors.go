@@ -25,6 +25,7 @@ var (
 	ErrRunFailed = errors.New("the run has not succeeded")
 
 	errInterrupted = errors.New("its instance stopped, or lost the lock")
+	errStopped     = errors.New("a shutdown or a move has ended it before it finished")
 	errFutureDue   = errors.New("its due time is in the future: check the clock of the machine that has asked")
 )
 

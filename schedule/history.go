@@ -27,7 +27,7 @@ type Attempt struct {
 	Due, Started time.Time
 	// Instance is the ClientID that held the job's lock, truncated to 100 bytes.
 	Instance string
-	// Duration is in whole milliseconds. It is 0 while the attempt runs, and after an interruption.
+	// Duration is in whole milliseconds. It is 0 while the attempt runs, and after a crash or a lost lock.
 	Duration time.Duration
 	Result   Result
 	// Error is the error message, which may be truncated.

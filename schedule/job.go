@@ -50,7 +50,6 @@ type Func func(ctx context.Context, due time.Time, token int64) error
 // because go drops the result. For the same reason, it logs a warning if it ends at the deadline of ctx.
 func Run(ctx context.Context, c client.RaftLockClient, name, expression string, fn Func, opts ...Option) error {
 	owned.Strings(&name, &expression)
-	opts = append([]Option{WithDrain(callctx.DrainOf(ctx))}, opts...)
 	j := newJob(c, name, fn, opts)
 	ctx, j.log = clientenv.WithLog(ctx, c)
 	return j.log.TellStop(ctx, "job", name, j.run(ctx, expression), client.ErrClientClosed)

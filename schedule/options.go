@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 )
 
 // Option configures [Run]. All instances of a job should use the same options.
@@ -24,23 +25,20 @@ type options struct {
 }
 
 func optionsOf(opts []Option) options {
-	o := options{location: time.UTC}
+	o := options{location: time.UTC, drain: callctx.DefaultDrain}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	return o
 }
 
-// WithDrain sets how long a run may continue when its instance shuts down. After the context of [Run]
+// WithDrain sets how long a run may continue after a planned end. The default is 20 s. After the context of [Run]
 // ends, no new run starts, but a run in progress keeps its context and lock for up to d, and its
-// result is recorded. After d it is cancelled, and another instance repeats it. Losing the lock
-// cancels it immediately.
+// result is recorded. After d it is cancelled, and another instance repeats it. That uses up an attempt,
+// but is no failure. Closing the member or a client from [client.Dial] also begins this time, and waits for the run.
 //
-// The default is 20 s. It is 0 if Run's context is that of work under another lock, as in
-// [client.Lead], because its end may be the loss of that lock.
-//
-// Closing an embedded member also begins this time, and waits for the run. Close a client from
-// [client.Dial] only after Run has returned.
+// If the job runs inside other work, such as a leader or an item, that work's lock stays held meanwhile.
+// The loss of the job's lock, or of any lock around it, cancels the run immediately.
 func WithDrain(d time.Duration) Option { return func(o *options) { o.drain = d } }
 
 // WithMaxAttempts limits each due time to n attempts, including interrupted ones. If none succeeds,

@@ -120,6 +120,8 @@ func (o outcome) end(h jobrecord.History) jobrecord.History {
 		return h.End(jobrecord.ResultSucceeded, o.took, "")
 	case errInterrupted:
 		return h.End(jobrecord.ResultInterrupted, 0, o.text())
+	case errStopped:
+		return h.End(jobrecord.ResultInterrupted, max(o.took, time.Millisecond), o.text()) // see Attempt.WasStopped
 	}
 	return h.End(jobrecord.ResultFailed, o.took, o.text())
 }
@@ -139,6 +141,8 @@ func (p planner) finish(r jobrecord.Record, o outcome, now time.Time) jobrecord.
 	case failure.IsMarkedPermanent(o.err) || p.maxAttempts > 0 && earlier+1 >= p.maxAttempts:
 		r.State, r.FailedAt, r.Error, r.GaveUp, r.Owed = jobrecord.Done, now, o.text(), r.Due, time.Time{}
 		r.History = running.End(jobrecord.ResultGivenUp, o.took, o.text())
+	case o.err == errStopped: // an attempt, but no failure
+		r.Streak, r.RetryAt = r.Streak-1, later(now, r.Due)
 	case o.err != errInterrupted:
 		r.State, r.FailedAt, r.Error = jobrecord.Failed, now, o.text()
 		r.RetryAt = now.Add(backoff(r.Failures, time.Second, longestBackoff))

@@ -141,6 +141,7 @@ func TestLinksNoMoreThanItNeeds(t *testing.T) {
 		"github.com/raftlock/raftlock/internal/base/connlimit",
 		"github.com/raftlock/raftlock/internal/base/presence",
 		"github.com/raftlock/raftlock/internal/base/proof",
+		"github.com/raftlock/raftlock/internal/serve/graceful",
 		"github.com/raftlock/raftlock/internal/serve/guard",
 		"github.com/raftlock/raftlock/testcluster",
 		"github.com/raftlock/raftlock/history",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/serve/graceful"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 )
 
@@ -59,7 +60,10 @@ func (d deploymentHooks) SkewInstance(name string, by time.Duration) {
 	d.named(name).skew.Store(int64(by))
 }
 
-func (d deploymentHooks) BeginDrain(name string) { d.ending.Go(d.named(name).core.Drain) }
+func (d deploymentHooks) BeginDrain(name string) {
+	core := d.named(name).core
+	d.ending.Go(func() { graceful.Begin(core) })
+}
 
 func (d deploymentHooks) Connect(ctx context.Context, address string) (net.Conn, error) {
 	return d.servers.dial(ctx, address)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
+	"github.com/raftlock/raftlock/internal/serve/graceful"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
 )
 
@@ -78,19 +79,18 @@ func (d *Deployment) openClientPort(i *Instance) *clientPort {
 	return &clientPort{service, d.servers.serve(addr, service, *i.process), sync.OnceFunc(func() { d.servers.shut(addr) })}
 }
 
-// close stops the service, and takes the steps of embed.Member.Close.
+// close takes the steps of embed.Run when its context ends.
 func (i *Instance) close() error {
 	i.warp.Resume()
 	i.disk.faults.mend()
+	var leaving sync.WaitGroup
+	defer leaving.Wait()
 	if i.service != nil {
+		leaving.Go(func() { graceful.Begin(i.core) })
 		i.service.stop()
 	}
-	i.core.Leave()
-	i.core.AwaitDrains()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	_ = i.port.service.Drain(ctx) // the node fails the calls that are late
-	err := i.core.Close()
+	graceful.AwaitWork(i.core)
+	err := graceful.End(i.core, i.port.service)
 	i.disk.isRemoved = i.disk.isDefault && !i.disk.isKept
 	defer time.AfterFunc(time.Second/2, i.port.cut).Stop()
 	i.port.server.server.GracefulStop()

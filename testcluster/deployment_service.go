@@ -5,8 +5,8 @@ import "context"
 // Serve runs your service in each instance, including those that start later. It calls serve when
 // the instance is ready, in a new goroutine.
 //
-// Stop and Replace then cancel ctx and wait for serve and for the runs of its jobs before they close
-// the instance, so a rollout is graceful. Kill cancels ctx, too, but the service cannot release its locks. The test fails if
+// Stop and Replace then take the steps of embed.Run: they cancel ctx, and wait for serve and for its work under
+// locks, so a rollout is graceful. Kill cancels ctx, too, but the service cannot release its locks. The test fails if
 // serve returns an error or does not stop, as in [Scenario.Run].
 func (d *Deployment) Serve(serve func(ctx context.Context, i *Instance) error) {
 	d.tb.Helper()

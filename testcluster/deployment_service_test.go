@@ -98,3 +98,27 @@ func TestStopLetsARunFinishWithinThirtySeconds(t *testing.T) {
 		})
 	}
 }
+
+// An HTTP server uses most of the time, and the work hangs.
+func TestTimeToStopCountsFromSIGTERM(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, exited := testcluster.DeployWithArbiter(t, 3), make(chan struct{})
+		defer close(exited)
+		first := d.Instances()[0]
+		d.Serve(func(ctx context.Context, i *testcluster.Instance) error {
+			if i == first {
+				hang := func(context.Context, int64) error { <-exited; return nil }
+				go client.Lead(ctx, i.Client(), "leader", hang)
+				go client.Once(context.WithoutCancel(ctx), i.Client(), "run", time.Hour, hang)
+				defer time.Sleep(15 * time.Second)
+			}
+			<-ctx.Done()
+			return nil
+		})
+		time.Sleep(time.Second)
+		begun := time.Now()
+		if d.Stop(first); time.Since(begun) < 20*time.Second || time.Since(begun) > 25*time.Second {
+			t.Errorf("the stop has taken %v", time.Since(begun))
+		}
+	})
+}

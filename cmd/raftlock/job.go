@@ -163,7 +163,7 @@ func historyRows(attempts []jobrecord.Attempt) [][]string {
 	rows := [][]string{{"DUE", "STARTED", "INSTANCE", "DURATION", "RESULT", "ERROR"}}
 	for _, a := range attempts {
 		took, result := (time.Duration(a.Millis) * time.Millisecond).String(), strings.ReplaceAll(string(a.Result), "_", " ")
-		if a.Result == jobrecord.ResultRunning || a.Result == jobrecord.ResultInterrupted {
+		if a.Result == jobrecord.ResultRunning || a.Result == jobrecord.ResultInterrupted && !a.WasStopped() {
 			took = "-"
 		}
 		if a.Request != "" {

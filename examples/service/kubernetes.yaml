@@ -39,8 +39,8 @@ spec:
         config.linkerd.io/skip-outbound-ports: "7101"
     spec:
       automountServiceAccountToken: false
-      # 5 s of preStop, the service's drain of 20 s, and 40 s for raftlock.
-      terminationGracePeriodSeconds: 65
+      # 5 s of preStop, and 30 s from SIGTERM.
+      terminationGracePeriodSeconds: 35
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname

@@ -40,6 +40,9 @@ type Attempt struct {
 	Request string `json:"request,omitempty"`
 }
 
+// WasStopped reports whether a planned end has interrupted the attempt. Only then its own instance records that.
+func (a Attempt) WasStopped() bool { return a.Result == ResultInterrupted && a.Millis > 0 }
+
 func (a Attempt) ended() time.Time { return a.Started.Add(time.Duration(a.Millis) * time.Millisecond) }
 
 // encode puts the length of the instance's name before it, because any character can occur in it.

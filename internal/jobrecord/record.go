@@ -63,7 +63,7 @@ type Record struct {
 	GaveUp time.Time
 	// Claim names the call of Run that will start the run at Next. It only saves work: the lock decides.
 	Claim string
-	// Streak counts the attempts that have failed or were interrupted since the last success.
+	// Streak counts the attempts since the last success that have failed, or ended with a crash or a lost lock.
 	Streak int64
 	// TookMillis is the duration of the last success.
 	TookMillis int64

@@ -20,8 +20,8 @@ type Status struct {
 	LastError   string    `json:"last_error,omitempty"`
 	Next        time.Time `json:"next,omitzero"`
 	RunningOn   string    `json:"running_on,omitempty"`
-	// Overdue is how long a due time has been waiting for a success. A first attempt that
-	// is still running has until the next due time.
+	// Overdue is how long a due time has been waiting for a success. A run of which no attempt
+	// has failed has until the next due time.
 	Overdue float64 `json:"overdue_seconds"`
 
 	// LastDuration is how long the last success took.
@@ -140,12 +140,18 @@ func (j *Job) status(name, holder string, now time.Time) Status {
 		return s
 	}
 	since := r.Owed
-	firstAttempt := r.Owed.Equal(r.Due) && r.Failures+r.Interruptions == 0
-	if r.State == Done || holder != "" && firstAttempt {
+	hasCrashed := r.IsRunning() && holder == ""
+	if r.State == Done || r.isUnfailed() && !hasCrashed {
 		since = r.Next
 	}
 	s.Next, s.Overdue = r.Next, max(0, now.Sub(Later(since, j.Resumed(now)))).Truncate(time.Second).Seconds()
 	return s
+}
+
+// isUnfailed reports whether only planned ends, if anything, have kept the first due time since the last success from finishing.
+func (r Record) isUnfailed() bool {
+	isFirstAttempt := r.Interruptions == 0 && r.IsRunning()
+	return r.State == Started && r.Owed.Equal(r.Due) && r.Failures == 0 && (isFirstAttempt || r.Streak == 0)
 }
 
 // countManualRuns adds them to what the record says of successes and failures.
@@ -153,7 +159,7 @@ func (s *Status) countManualRuns() {
 	recordFailed, failures := s.LastFailure, int64(0)
 	for _, a := range s.job.attempts() {
 		switch {
-		case a.Result == ResultRunning:
+		case a.Result == ResultRunning, a.WasStopped():
 		case a.Result != ResultSucceeded:
 			failures++
 			if a.Request != "" && a.ended().After(s.LastFailure) {

@@ -15,7 +15,7 @@ type ServiceHost interface {
 // Lasting marks the context of work under the grant with that token: see grantinfo.Grant.Lasts.
 // A Close waits for such work only if it was told to stop.
 func Lasting(work context.Context, token int64) context.Context {
-	ReleasesOf(work).markLasting(work)
+	WorkOf(work).State().flags.Or(lasts)
 	grant := grantinfo.Of(work, token)
 	grant.Lasts = true
 	return context.WithValue(work, grantinfo.Key{Token: token}, grant)

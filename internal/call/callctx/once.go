@@ -11,6 +11,8 @@ type Once struct {
 	Period time.Duration
 	// OnOtherPeriod replaces the warning about a call that a record of another period has skipped.
 	OnOtherPeriod func(recorded string)
+	// NoDrain ends the run with its caller's context.
+	NoDrain bool
 }
 
 type onceKey struct{}

@@ -2,8 +2,6 @@ package callctx
 
 import (
 	"context"
-	"maps"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -12,9 +10,8 @@ import (
 )
 
 const (
-	// ReleaseWait is how long the phase shutdown.Releasing lasts at most.
-	ReleaseWait = 3 * time.Second
-	releasePoll = 2 * time.Millisecond
+	// spreadWait lets a cancellation reach all work, because it closes a context before its children.
+	spreadWait = 2 * time.Millisecond
 
 	// maxEarly bounds the releases that outlast their callers. Under a higher load, entries are shared
 	// anyway, and a goroutine for each release costs more than it saves.
@@ -26,20 +23,24 @@ const (
 type Releases struct {
 	shutdown.State // of the client
 
-	mu    sync.Mutex
-	open  map[any]context.Context // nil, or the context of lasting work, whose release is due only when that has ended
-	early map[any]bool            // the keys of those that may outlast their callers
-	// earlyCount is the length of early, for readers without the mutex.
-	earlyCount atomic.Int32
+	workers      roster[Worker]
+	calls, early roster[Ticket] // the early ones may outlast their callers
+	earlyCount   atomic.Int32
+	tickets      atomic.Uint64
+
+	stop      atomic.Pointer[time.Time] // see BeginStop
+	isAwaited atomic.Bool
 }
 
-// ReleasesKey is the key under which the context of a hold has the Releases of its client.
-type ReleasesKey struct{}
+// Ticket stands for a release that is under way.
+type Ticket uint64
 
 // ReleasesOf is nil unless a client of this module has made the hold.
 func ReleasesOf(hold context.Context) *Releases {
-	r, _ := hold.Value(ReleasesKey{}).(*Releases)
-	return r
+	if w := WorkOf(hold); w != nil {
+		return w.Releases()
+	}
+	return nil
 }
 
 // Draining is closed when the client reaches that phase. It is nil on nil.
@@ -59,94 +60,118 @@ func IsDirect(client any) bool {
 	return direct
 }
 
-// Expect notes a release, or work that ends with one, until Done is called with the same pointer. Both do nothing on nil.
-func (r *Releases) Expect(key any) {
-	if r == nil {
-		return
+// Expect notes work that ends with a release, until Done. Both do nothing on nil.
+func (r *Releases) Expect(w Worker) {
+	if r != nil {
+		r.workers.add(w)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.expectLocked(key)
 }
 
-func (r *Releases) expectLocked(key any) {
-	if r.open == nil {
-		r.open, r.early = map[any]context.Context{}, map[any]bool{}
+// Done says that the release has been tried. It may be called again.
+func (r *Releases) Done(w Worker) {
+	if r != nil {
+		r.workers.remove(w)
 	}
-	r.open[key] = nil
 }
 
-// markLasting is for work that runs until it is told to stop. A Close waits for it only after that.
-// The work's context is the key under which it was expected.
-func (r *Releases) markLasting(work context.Context) {
-	if r == nil {
-		return
+// BeginCall notes a release until EndCall. Both do nothing on nil.
+func (r *Releases) BeginCall() (t Ticket) {
+	if r != nil {
+		t = Ticket(r.tickets.Add(1))
+		r.calls.add(t)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if _, isExpected := r.open[work]; isExpected {
-		r.open[work] = work
+	return t
+}
+
+// EndCall says that the release has been tried.
+func (r *Releases) EndCall(t Ticket) {
+	if r != nil {
+		r.calls.remove(t)
 	}
 }
 
 // HasRoomForEarly reports whether BeginEarly is worth a try. It is cheap, and true on nil.
 func (r *Releases) HasRoomForEarly() bool { return r == nil || r.earlyCount.Load() < maxEarly }
 
-// BeginEarly is Expect for a release that may outlast its caller. It reports false, and notes nothing,
+// BeginEarly notes a release that may outlast its caller, until EndEarly. It reports false, and notes nothing,
 // if too many do so, or if the client is closing.
-func (r *Releases) BeginEarly(key any) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.HasRoomForEarly() || r.HasReached(shutdown.Draining) {
-		return false
+func (r *Releases) BeginEarly() (Ticket, bool) {
+	t := Ticket(r.tickets.Add(1))
+	r.early.add(t) // first, so that a Close either sees it or is seen by it
+	if r.earlyCount.Add(1) > maxEarly || r.HasReached(shutdown.Draining) {
+		r.EndEarly(t)
+		return 0, false
 	}
-	r.expectLocked(key)
-	r.early[key] = true
-	r.earlyCount.Add(1)
-	return true
+	return t, true
 }
 
-// Done says that the release has been tried.
-func (r *Releases) Done(key any) {
-	if r == nil {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.early[key] {
-		delete(r.early, key)
+// EndEarly says that the release is settled. It may be called again.
+func (r *Releases) EndEarly(t Ticket) {
+	if r.early.remove(t) {
 		r.earlyCount.Add(-1)
 	}
-	delete(r.open, key)
 }
 
-// Await takes the client through Draining, which ends with the last [Run], and Releasing. It returns early
-// when ended is closed. A further call only waits for the first.
+// BeginStop says that the host is shutting down. The time of its work counts from the first call, and
+// Await waits only for the rest of it.
+func (r *Releases) BeginStop() { r.stop.CompareAndSwap(nil, new(time.Now())) }
+
+// stopBegun is zero before BeginStop, and on nil.
+func (r *Releases) stopBegun() time.Time {
+	if r == nil || r.stop.Load() == nil {
+		return time.Time{}
+	}
+	return *r.stop.Load()
+}
+
+// BeginClose enters the phase Draining, and waits for nothing.
+func (r *Releases) BeginClose() {
+	r.BeginStop()
+	r.Enter(shutdown.Draining)
+}
+
+// Await takes the client through Draining, which ends with the last [Run], and Releasing, which ends when the work that
+// has a lock then has released it, or has used up its time. Calls that begin later are not waited for, so a steady
+// load delays nothing. Await returns early when ended is closed. A further call only waits for the first.
 func (r *Releases) Await(ended <-chan struct{}) {
-	if !r.Enter(shutdown.Draining) {
-		awaitEither(r.Until(shutdown.Released).Done(), ended)
-		return
-	}
-	for key := range r.snapshot() {
-		if run, ok := key.(*Run); ok {
-			awaitEither(run.Done(), ended)
-		}
-	}
-	r.AwaitWork(ended)
-}
-
-// AwaitWork is Await without the time to drain. It returns when the work that has a lock now has released it,
-// and after ReleaseWait at the latest. Calls that begin later are not waited for, so a steady load delays nothing.
-func (r *Releases) AwaitWork(ended <-chan struct{}) {
-	if !r.Enter(shutdown.Releasing) {
+	if r.isAwaited.Swap(true) || r.HasReached(shutdown.Released) {
 		awaitEither(r.Until(shutdown.Released).Done(), ended)
 		return
 	}
 	defer r.Enter(shutdown.Released)
-	open, limit := r.snapshot(), time.Now().Add(ReleaseWait)
-	if len(open) > 0 {
-		time.Sleep(releasePoll) // a cancellation closes a context before its children
-		r.awaitDue(r.snapshot(), limit, ended)
+	r.BeginClose()
+	ended, stop := r.untilSkipped(ended)
+	defer stop()
+	r.awaitRuns(ended)
+	r.Enter(shutdown.Releasing)
+	if len(r.workers.snapshot())+len(r.calls.snapshot()) > 0 {
+		time.Sleep(spreadWait)
+	}
+	workers, calls, early := r.workers.snapshot(), r.calls.snapshot(), r.early.snapshot()
+	patience := newPatience(r.stopBegun(), workers)
+	briefly := func(Ticket) time.Time { return patience.briefly }
+	r.calls.await(calls, ended, briefly)
+	r.early.await(early, ended, briefly)
+	if r.workers.await(workers, ended, patience.limit); !chans.IsClosed(ended) {
+		warnOfLate(workers, "closing before work under a lock has returned; the lock stays held until its TTL ends")
+	}
+}
+
+// untilSkipped returns what is closed with ended, and by SkipReleases.
+func (r *Releases) untilSkipped(ended <-chan struct{}) (<-chan struct{}, context.CancelFunc) {
+	ctx, stop := chans.Until(r.Until(shutdown.Released), ended)
+	return ctx.Done(), stop
+}
+
+// awaitRuns looks again after each wait, because a run may start another.
+func (r *Releases) awaitRuns(ended <-chan struct{}) {
+	for hasWaited := true; hasWaited && !chans.IsClosed(ended); {
+		hasWaited = false
+		workers := r.workers.snapshot()
+		for run := range runsOf(workers) {
+			hasWaited = hasWaited || run.Err() == nil
+			awaitEither(run.Done(), ended)
+		}
 	}
 }
 
@@ -158,50 +183,11 @@ func awaitEither(a, b <-chan struct{}) {
 }
 
 // AwaitEarly waits for the releases that have outlasted their callers, for ReleaseWait at most, or until ended
-// is closed. It is for one of several clients that share these releases, and returns at once if Await has had that task.
+// is closed. It is for one of several clients that share these releases, and returns at once if Await has that task.
 func (r *Releases) AwaitEarly(ended <-chan struct{}) {
-	if r.HasReached(shutdown.Draining) {
-		return
-	}
-	early := map[any]context.Context{}
-	r.mu.Lock()
-	for key := range r.early {
-		early[key] = nil
-	}
-	r.mu.Unlock()
-	r.awaitDue(early, time.Now().Add(ReleaseWait), ended)
-}
-
-func (r *Releases) awaitDue(known map[any]context.Context, limit time.Time, ended <-chan struct{}) {
-	for r.anyDue(known) && time.Now().Before(limit) && !chans.IsClosed(ended) {
-		time.Sleep(releasePoll)
-	}
-}
-
-func (r *Releases) snapshot() map[any]context.Context {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return maps.Clone(r.open)
-}
-
-func (r *Releases) anyDue(known map[any]context.Context) bool {
-	for key := range known {
-		r.mu.Lock()
-		lasting, isOpen := r.open[key]
-		r.mu.Unlock()
-		if !isOpen {
-			delete(known, key)
-		} else if lasting == nil || lasting.Err() != nil {
-			return true
-		}
-	}
-	return false
-}
-
-// AwaitReleases is Releases.Await for the client of a member.
-func AwaitReleases(client any, ended <-chan struct{}) {
-	if c, ok := client.(Releaser); ok {
-		c.Releases().Await(ended)
+	if !r.HasReached(shutdown.Draining) {
+		limit := time.Now().Add(ReleaseWait)
+		r.early.await(r.early.snapshot(), ended, func(Ticket) time.Time { return limit })
 	}
 }
 

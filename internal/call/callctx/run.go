@@ -4,99 +4,136 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
 )
 
-// DefaultDrain is how long a run may continue after a shutdown has begun. With ReleaseWait and
-// the 5 s in which a member closes, it stays below the 30 s that Kubernetes allows by default.
-const DefaultDrain = 20 * time.Second
-
-// ErrKilled is the cause with which a simulated crash ends a context. It leaves no time to drain.
-var ErrKilled = fmt.Errorf("the process was killed: %w", context.Canceled)
-
-type (
-	noDrainKey struct{}
-	runKey     struct{}
+var (
+	// ErrLockLost is client.ErrLockLost.
+	ErrLockLost = errors.New("lock lost")
+	// ErrKilled is the cause with which a simulated crash ends a context. It leaves no time to drain.
+	ErrKilled = fmt.Errorf("the process was killed: %w", context.Canceled)
 )
 
-// WithoutDrain returns a context for which DrainOf is 0.
-func WithoutDrain(ctx context.Context) context.Context {
-	return context.WithValue(ctx, noDrainKey{}, true)
-}
-
-// DrainOf returns the default time to drain for a run under ctx. Work under another lock gets
-// none, because the end of ctx may be the loss of that lock.
-func DrainOf(ctx context.Context) time.Duration {
-	isUnderLock := ctx.Value(diagnostics.ScopeKey{}) != nil && ctx.Done() != nil
-	if isUnderLock || ctx.Value(noDrainKey{}) != nil {
-		return 0
-	}
-	return DefaultDrain
+// IsUnplanned reports whether the cause of a context is a lost lock or a crash.
+func IsUnplanned(cause error) bool {
+	return errors.Is(cause, ErrLockLost) || errors.Is(cause, ErrKilled)
 }
 
 // Run is one attempt at work that is repeated unless its success is recorded. It is the parent
 // context of that work's hold. Until Begin, it ends with the caller's context. After Begin, it
-// ends when the time to drain has passed since a shutdown: the end of the caller's context, or
-// the Close of the client's member. That Close waits for it.
+// ends when the time to drain has passed since a planned end: the end of the caller's context, or
+// the Close of its client. It has no such time once a lock or a run around it is over.
 type Run struct {
 	context.Context
-	caller   context.Context
-	clock    clock.Clock
-	drain    time.Duration
-	cancel   context.CancelCauseFunc
-	detach   func() bool
-	releases *Releases
+	cancel context.CancelCauseFunc
+	caller context.Context
+	clock  clock.Clock
+	drain  time.Duration
+	detach func() bool
+
+	// Begin sets these.
+	work   Work
+	begun  time.Time
+	told   context.Context // ends with caller, but looks at no lease, so a lease's hook may ask it
+	forget context.CancelFunc
+
+	loss   atomic.Pointer[error] // of a lock around it
+	ranOut atomic.Bool           // its own time has ended it
 }
 
 // NewRun returns a run that has not begun. Call End after its hold was released.
 func NewRun(caller context.Context, c clock.Clock, drain time.Duration) *Run {
-	r := &Run{caller: caller, clock: c, drain: drain}
+	r := &Run{caller: caller, clock: c, drain: drain, forget: func() {}}
 	parent := caller
 	if drain > 0 {
 		parent = context.WithoutCancel(caller)
 	}
-	r.Context, r.cancel = context.WithCancelCause(context.WithValue(parent, runKey{}, true))
+	r.Context, r.cancel = context.WithCancelCause(parent)
 	r.detach = context.AfterFunc(caller, func() { r.cancel(context.Cause(caller)) })
 	return r
 }
 
-// Begin reports whether the work may start under the hold. It may not after a shutdown.
+// Begin reports whether the run may start as the work of hold, which has been entered. It may not after a
+// planned end, unless it is a part of a run that still has time.
 func (r *Run) Begin(hold context.Context) bool {
-	r.releases = ReleasesOf(hold)
-	r.releases.Expect(r) // first, so that a Close either sees the run or is seen by it
-	closing := r.releases.Draining()
-	if isPartOfARun := r.caller.Value(runKey{}) != nil && r.caller.Done() != nil; isPartOfARun {
-		closing = nil // it shares that one's time to drain
-	}
-	if r.caller.Err() != nil || chans.IsClosed(closing) || !r.detach() {
+	r.work, r.begun = WorkOf(hold), time.Now()
+	r.told, r.forget = context.WithCancel(r.caller)
+	r.work.State().makeNest().run.Store(r) // first, so that a Close or a hold either sees the run or is seen by it
+	closing, outer := r.work.Releases().Draining(), runAround(r.work.Outer())
+	isTooLate := chans.IsClosed(closing) && (outer == nil || outer.Err() != nil)
+	if r.caller.Err() != nil || isTooLate || !r.detach() {
 		return false
 	}
 	go func() {
-		select {
-		case <-r.caller.Done():
-		case <-closing:
-		case <-r.Done():
+		if r.awaitPlannedEnd(closing, outer); r.Err() == nil {
+			r.useTime()
 		}
-		defer context.AfterFunc(r.caller, r.endIfKilled)()
-		r.clock.Sleep(r, r.drain)
-		r.cancel(context.Cause(r.caller))
+		r.work.State().cutRuns(context.Cause(r.work))
 	}()
 	return true
 }
 
-func (r *Run) endIfKilled() {
-	if cause := context.Cause(r.caller); errors.Is(cause, ErrKilled) {
+// awaitPlannedEnd also returns when the run is over. A Close leaves a run alone while it shares the time of an outer one.
+func (r *Run) awaitPlannedEnd(closing <-chan struct{}, outer *Run) {
+	await := func(event <-chan struct{}) {
+		select {
+		case <-event:
+		case <-r.told.Done():
+		case <-r.Done():
+		}
+	}
+	if await(closing); outer != nil {
+		await(outer.Done())
+	}
+}
+
+// useTime lets the run go on for its time to drain, and cancels it then.
+func (r *Run) useTime() {
+	defer context.AfterFunc(r.told, func() {
+		if loss := r.loss.Load(); loss != nil {
+			r.cancel(*loss)
+		} else if cause := context.Cause(r.told); IsUnplanned(cause) {
+			r.cancel(cause)
+		}
+	})()
+	for outer := range around(r.work) {
+		drain := &outer.State().makeNest().drain
+		for old := drain.Load(); old < int64(r.drain) && !drain.CompareAndSwap(old, int64(r.drain)); old = drain.Load() {
+		}
+	}
+	left := r.drain
+	if stop := r.work.Releases().stopBegun(); !stop.IsZero() {
+		left -= time.Since(later(stop, r.begun))
+	}
+	r.clock.Sleep(r, left)
+	r.ranOut.Store(r.Err() == nil && r.drain > 0)
+	r.cancel(context.Cause(r.caller))
+}
+
+// cut is for the end of a lock or a run around this one. If the caller's context goes on, it was detached from that.
+// After a loss, it may also be about to end, by a context that was merged with the lock's.
+func (r *Run) cut(cause error) {
+	if errors.Is(cause, ErrLockLost) {
+		r.loss.Store(&cause)
+	}
+	if r.told.Err() != nil {
 		r.cancel(cause)
 	}
 }
+
+// HasRunOut reports whether the run was cancelled because its time to drain was over.
+func (r *Run) HasRunOut() bool { return r.ranOut.Load() }
+
+// TakeWarning reports whether the caller shall warn that the run has run out. A Close then does not.
+func (r *Run) TakeWarning() bool { return r.HasRunOut() && markNamed(r.work) }
 
 // End ends the context, and the wait of a Close.
 func (r *Run) End() {
 	r.detach()
 	r.cancel(nil)
-	r.releases.Done(r)
+	r.forget()
 }

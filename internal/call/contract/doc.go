@@ -165,7 +165,7 @@
 //   - If fn returns nil before its context ends, Once records that as the lock NAME:done. It retries that write
 //     if the answer is lost. Tests: TestOnceLosesItsLock, TestOnceUnknownOutcome.
 //   - A cancellation gives fn 20 s to finish. A deadline or the end of an outer lock gives it none. Tests:
-//     TestOnceDrainsOnlyAtAShutdown.
+//     TestOnceDrainsOnlyAtAShutdown, TestLockStaysHeldAroundWorkInAnotherGoroutine.
 //   - At least once, not exactly once. If the process crashes before the success is recorded, fn runs again.
 //     Tests: TestOnceCrashAfterSuccess.
 //   - A success counts for nine tenths of the period, from the start of its call. The period may not exceed the

@@ -116,7 +116,11 @@ func OnOrdered(ctx context.Context) func() { return requestOf(ctx).onOrdered }
 // for that. So release must use nothing that belongs to its caller.
 func Run[R any](ctx context.Context, releases *callctx.Releases, clk clock.Clock, ordered R, release func(context.Context) (R, error)) (R, error) {
 	c := &call[R]{request: requestOf(ctx), releases: releases, clock: clk, release: release, wake: make(chan struct{}, 1)}
-	if ctx.Err() != nil || !releases.BeginEarly(c) {
+	var mayOutlast bool
+	if ctx.Err() == nil {
+		c.ticket, mayOutlast = releases.BeginEarly()
+	}
+	if !mayOutlast {
 		return release(request{}.in(ctx))
 	}
 	limit, limited := clk.Left(ctx)
@@ -146,6 +150,7 @@ func Run[R any](ctx context.Context, releases *callctx.Releases, clk clock.Clock
 type call[R any] struct {
 	request
 	releases *callctx.Releases
+	ticket   callctx.Ticket
 	clock    clock.Clock
 	values   context.Context // has the caller's credentials, and no end
 	release  func(context.Context) (R, error)
@@ -187,7 +192,7 @@ func (c *call[R]) finish(result R, err error) {
 		c.settle(err)
 		return
 	}
-	c.releases.Done(c) // after a failure, the holder repeats the release
+	c.releases.EndEarly(c.ticket) // after a failure, the holder repeats the release
 	chans.Signal(c.wake)
 }
 
@@ -201,7 +206,7 @@ func (c *call[R]) settle(err error) {
 	if c.settled != nil {
 		c.settled(c.failures > 0 || c.report.Failed(), err)
 	}
-	c.releases.Done(c)
+	c.releases.EndEarly(c.ticket)
 }
 
 func (c *call[R]) repeat() {

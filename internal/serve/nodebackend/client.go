@@ -36,8 +36,7 @@ func (c *localClient) Acquire(ctx context.Context, req *client.AcquireRequest) (
 }
 
 func (c *localClient) Release(ctx context.Context, req *client.ReleaseRequest) (*client.ReleaseResult, error) {
-	c.Releases().Expect(req)
-	defer c.Releases().Done(req)
+	defer c.Releases().EndCall(c.Releases().BeginCall())
 	if req != nil {
 		req = new(*req)
 		owned.Strings(&req.LockID, &req.ClientID, &req.Reason)

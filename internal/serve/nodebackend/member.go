@@ -146,8 +146,8 @@ func (m *Member) withdraw(caller context.Context, key withdrawal.Key, asker uint
 	}
 }
 
-// AwaitReleases takes the member's clients through the phase shutdown.Releasing, unless their owner has done that.
-func (m *Member) AwaitReleases() { m.releases.AwaitWork(m.life.Ctx.Done()) }
+// AwaitReleases takes the member's clients to the phase shutdown.Released, unless their owner has done that.
+func (m *Member) AwaitReleases() { m.releases.Await(m.life.Ctx.Done()) }
 
 // AwaitWithdrawals waits up to limit for the withdrawals that are under way: the member's end
 // would leave their grants held. It also waits without a leader: the next one may be near.

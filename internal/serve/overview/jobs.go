@@ -99,7 +99,7 @@ func judgeJob(job jobrecord.Status) (f Finding, found bool) {
 // hasFailedByHand reports whether the last attempt that has ended is a manual run that has failed. Nothing retries that.
 func hasFailedByHand(job jobrecord.Status) bool {
 	for _, a := range job.WithHistory().History {
-		if a.Result != jobrecord.ResultRunning {
+		if a.Result != jobrecord.ResultRunning && !a.WasStopped() {
 			return a.Request != "" && a.Result != jobrecord.ResultSucceeded
 		}
 	}

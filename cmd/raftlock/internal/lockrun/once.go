@@ -169,9 +169,9 @@ func (o *Once) otherHolder(ctx context.Context, locks *witness, tokens map[strin
 // call calls client.Once, and hands its turn to the goroutine that runs commands.
 // Signals go straight to the command, so the end of ctx leaves nothing to drain.
 func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) error {
-	ctx = callctx.Once{Period: o.every, OnOtherPeriod: o.warnOfOtherPeriod}.In(ctx)
+	ctx = callctx.Once{Period: o.every, OnOtherPeriod: o.warnOfOtherPeriod, NoDrain: true}.In(ctx)
 	ran, err := o.outlastOutage(ctx, func(period time.Duration) (bool, error) {
-		return client.Once(callctx.WithoutDrain(ctx), locks, o.name, period, func(ctx context.Context, token int64) error {
+		return client.Once(ctx, locks, o.name, period, func(ctx context.Context, token int64) error {
 			t := &jobRun{ctx, token, make(chan error)}
 			turns <- t
 			return <-t.result

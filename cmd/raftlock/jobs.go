@@ -21,7 +21,8 @@ func jobsCommand() *cobra.Command {
 this machine's time zone. PATTERN works as in raftlock ls.
 
 A job is overdue if a due time has passed and no run has succeeded since. It is not overdue
-while it is paused, or while its first attempt is running and the next run is not yet due.
+while it is paused, or while a run that has not failed goes on and the next is not yet due.
+A run that a shutdown has moved to another instance has not failed.
 SKIPPED counts the due times that were never started, whatever the reason.
 Use raftlock job to manage a single job or to see its history.`,
 		Example: `  raftlock jobs
@@ -101,7 +102,11 @@ func jobRow(job jobrecord.Status) []string {
 	if job.Skipped > 0 {
 		skipped = fmt.Sprintf("%d (last %s)", job.Skipped, zonedTime(job.LastSkipped))
 	}
-	return []string{job.Name, schedule, view.OrDash(job.RunningOn), next, overdue, skipped, zonedTime(job.LastSuccess), failure}
+	runner := "-"
+	if job.RunningOn != "" {
+		runner = job.RunningOn + " (for " + view.Span(job.RunningFor) + ")"
+	}
+	return []string{job.Name, schedule, runner, next, overdue, skipped, zonedTime(job.LastSuccess), failure}
 }
 
 // zonedTime names this machine's zone, because a job's schedule may have another.

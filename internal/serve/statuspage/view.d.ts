@@ -77,6 +77,7 @@ interface Job {
   name: string;
   schedule: string;
   running_on?: string;
+  running_seconds?: number;
   next?: string;
   overdue_seconds: number;
   last_success?: string;

@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/serve/graceful"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
+	"github.com/raftlock/raftlock/pb"
 )
 
 // deploymentHookCarrier keeps the name of the field that Deployment embeds unexported.
@@ -70,6 +71,12 @@ func (d deploymentHooks) Connect(ctx context.Context, address string) (net.Conn,
 }
 
 func (d deploymentHooks) AddressOf(name string) string { return d.named(name).transport.Addr() }
+
+func (d deploymentHooks) HistoryOf(name string) func(context.Context) (*pb.History, error) {
+	return d.named(name).core.Backend().GetHistory
+}
+
+func (d deploymentHooks) Log() string { return d.journal.String() }
 
 func (d deploymentHooks) DiskOf(name string) *clusterhooks.Disk { return &d.named(name).disk.Disk }
 

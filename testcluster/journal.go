@@ -38,6 +38,12 @@ func (j *journal) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+func (j *journal) String() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return string(bytes.Join(j.mu.lines, nil))
+}
+
 // show tells the test what the members have logged, if it has failed.
 func (j *journal) show(tb testing.TB) {
 	tb.Helper()

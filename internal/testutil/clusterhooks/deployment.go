@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/arbiter"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/storage"
 )
 
@@ -47,6 +48,10 @@ type DeploymentHooks interface {
 	Connect(ctx context.Context, address string) (net.Conn, error)
 	// AddressOf returns the address of a running instance.
 	AddressOf(name string) string
+	// HistoryOf returns how the page of a running instance reads the history.
+	HistoryOf(name string) func(context.Context) (*pb.History, error)
+	// Log returns the newest lines that the instances and their clients have logged.
+	Log() string
 	// DiskOf returns the disk of a running instance. Read or change it only after the instance has ended.
 	DiskOf(name string) *Disk
 }

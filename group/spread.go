@@ -24,7 +24,7 @@ const MaxItems = 10_000
 // other cause means a shutdown: it is the cause of ctx, or the error that Spread will return. An
 // item moves only after its next owner is waiting for it, and its work has returned. An error that
 // work returns while stopping is reported to [OnError], unless it is exactly the context's error or
-// cause. See also [ErrStuck].
+// cause. See also [ErrStuck]. To fence a write, use the token with the name from [ItemLock].
 //
 // Duplicate items are ignored. While instances have different lists, each item runs on an instance
 // that lists it. After a change through [WithItems], reaching that state can take 15 s. Names are
@@ -74,6 +74,11 @@ func Spread(ctx context.Context, locks client.RaftLockClient, name string, items
 	}
 	return p.logs.TellStop(ctx, "group", name, err, client.ErrClientClosed)
 }
+
+// ItemLock returns the name of the lock that [Spread] holds for an item of the group with that name.
+// Pass it to package fence, together with the item's token. Each item has its own tokens, so the
+// group's name cannot fence them.
+func ItemLock(name, item string) string { return grouprecord.ItemLock(name, item) }
 
 func (p *participant) spread(ctx context.Context, items []string, work func(context.Context, string, int64) error) error {
 	if work == nil {

@@ -8,7 +8,7 @@ services:
     build: {context: .., dockerfile: contrib/Dockerfile}
     deploy: {replicas: 3}
     restart: unless-stopped
-    # The last voter waits 20 s for a successor, and needs up to 8 s to close.
+    # Like any process with raftlock, it needs up to 30 s from SIGTERM.
     stop_grace_period: 30s
     environment:
       RAFTLOCK_JOIN: raftlock:7101

@@ -54,8 +54,8 @@ spec:
       # Kubernetes would set variables named RAFTLOCK_… for the service.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # 20 s for a successor, and 8 s to close.
-      terminationGracePeriodSeconds: 40
+      # Like any process with raftlock, it needs up to 30 s from SIGTERM.
+      terminationGracePeriodSeconds: 30
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname

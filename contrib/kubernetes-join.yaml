@@ -77,8 +77,8 @@ spec:
       enableServiceLinks: false
       serviceAccountName: raftlock
       automountServiceAccountToken: true
-      # 20 s for a successor, and 8 s to close.
-      terminationGracePeriodSeconds: 40
+      # Like any process with raftlock, it needs up to 30 s from SIGTERM.
+      terminationGracePeriodSeconds: 30
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname

@@ -24,9 +24,10 @@ var (
 	// replaced by a newer request. Manual runs are not retried.
 	ErrRunFailed = errors.New("the run has not succeeded")
 
-	errInterrupted = errors.New("its instance stopped, or lost the lock")
-	errStopped     = errors.New("a shutdown or a move has ended it before it finished")
-	errFutureDue   = errors.New("its due time is in the future: check the clock of the machine that has asked")
+	errInterrupted   = errors.New("its instance stopped, or lost the lock")
+	errStopped       = errors.New("a shutdown or a move has ended it before it finished")
+	errOuterReturned = errors.New("the work around the job has released its lock during the run")
+	errFutureDue     = errors.New("its due time is in the future: check the clock of the machine that has asked")
 )
 
 // Permanent marks an error as not retryable. If a job's function returns the result, or an error

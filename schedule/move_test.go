@@ -1,9 +1,12 @@
 package schedule
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/client"
 )
 
 // move starts an instance whose run takes long, and stops it after a minute.
@@ -26,6 +29,51 @@ func TestMovedRunHasNotFailedAndIsNotOverdue(t *testing.T) {
 		time.Sleep(20*time.Minute + time.Second/2)
 		if s := f.status(); s.FailuresInARow != 0 || s.Overdue != 0 || s.RunningFor != 20*60 || len(errs) > 0 {
 			f.Errorf("during the repeat, the status is %+v, after %d errors", s, len(errs))
+		}
+	})
+}
+
+func TestRepeatHasAsLongAsAFirstAttempt(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		stop := f.start(f.Client(), "@hourly", lasting(day), WithDrain(0))
+		sleepTo(90 * time.Minute)
+		stop()
+		f.start(f.Client(), "@hourly", lasting(day), WithDrain(0), OnWarning(func(string) {}))
+		if sleepTo(149 * time.Minute); f.status().Overdue != 0 {
+			f.Errorf("after 59 minutes, the status is %+v", f.status())
+		}
+		if sleepTo(156 * time.Minute); f.status().Overdue < 300 {
+			f.Errorf("for a repeat that hangs, the status is %+v", f.status())
+		}
+	})
+}
+
+func TestRunThatKeepsBeingMovedIsOverdueAfterAnHour(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		for time.Since(epoch) < 70*time.Minute {
+			if f.move("1 0 * * *"); time.Since(epoch) < time.Hour && f.status().Overdue > 1 {
+				f.Fatalf("in a long rollout, the status is %+v", f.status())
+			}
+		}
+		if s := f.status(); s.Overdue < 3600 {
+			f.Errorf("the status is %+v", s)
+		}
+	})
+}
+
+func TestRunThatItsLeaderAbandonsHasFailed(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		errs, onError := failures()
+		c, ended := f.Client(), make(chan error)
+		f.must(client.Lead(f.Context(), c, "leader", func(ctx context.Context, _ int64) error {
+			go func() {
+				ended <- Run(ctx, c, "report", "1 0 * * *", func(ctx context.Context, _ time.Time, _ int64) error { return lasting(day)(ctx) }, onError)
+			}()
+			sleepTo(2 * time.Minute)
+			return nil
+		}))
+		if <-ended; f.status().FailuresInARow != 1 || len(errs) != 1 {
+			f.Errorf("the status is %+v, after %d errors", f.status(), len(errs))
 		}
 	})
 }

@@ -110,7 +110,10 @@ func TestTimeToStopCountsFromSIGTERM(t *testing.T) {
 				hang := func(context.Context, int64) error { <-exited; return nil }
 				go client.Lead(ctx, i.Client(), "leader", hang)
 				go client.Once(context.WithoutCancel(ctx), i.Client(), "run", time.Hour, hang)
-				defer time.Sleep(15 * time.Second)
+				<-ctx.Done()
+				time.Sleep(15 * time.Second)
+				go client.Once(context.WithoutCancel(ctx), i.Client(), "late run", time.Hour, hang)
+				time.Sleep(time.Second)
 			}
 			<-ctx.Done()
 			return nil

@@ -20,8 +20,8 @@ type Status struct {
 	LastError   string    `json:"last_error,omitempty"`
 	Next        time.Time `json:"next,omitzero"`
 	RunningOn   string    `json:"running_on,omitempty"`
-	// Overdue is how long a due time has been waiting for a success. A run of which no attempt
-	// has failed has until the next due time.
+	// Overdue is how long a due time has been waiting for a success. A first attempt that is still
+	// running has until the next due time, and the repeat of a moved one has as long.
 	Overdue float64 `json:"overdue_seconds"`
 
 	// LastDuration is how long the last success took.
@@ -60,6 +60,9 @@ func (s Status) WithHistory() Status {
 	}
 	return s
 }
+
+// LastManual returns the last manual attempt, or the zero value.
+func (s Status) LastManual() Attempt { return s.job.Control(Manual).History.Newest() }
 
 // List returns the jobs whose names match a pattern, sorted by name.
 func List(ctx context.Context, c client.RaftLockClient, pattern string) ([]Status, error) {
@@ -139,19 +142,33 @@ func (j *Job) status(name, holder string, now time.Time) Status {
 		s.PausedFor = max(0, now.Sub(j.Control(Pause).Time)).Truncate(time.Second).Seconds()
 		return s
 	}
-	since := r.Owed
-	hasCrashed := r.IsRunning() && holder == ""
-	if r.State == Done || r.isUnfailed() && !hasCrashed {
-		since = r.Next
-	}
-	s.Next, s.Overdue = r.Next, max(0, now.Sub(Later(since, j.Resumed(now)))).Truncate(time.Second).Seconds()
+	s.Next, s.Overdue = r.Next, max(0, now.Sub(Later(r.overdueFrom(holder != ""), j.Resumed(now)))).Truncate(time.Second).Seconds()
 	return s
 }
 
-// isUnfailed reports whether only planned ends, if anything, have kept the first due time since the last success from finishing.
-func (r Record) isUnfailed() bool {
-	isFirstAttempt := r.Interruptions == 0 && r.IsRunning()
-	return r.State == Started && r.Owed.Equal(r.Due) && r.Failures == 0 && (isFirstAttempt || r.Streak == 0)
+// A run that is still being moved after so many moves, and so long after its due time, is not in one rollout.
+const (
+	manyMoves   = 10
+	longRollout = time.Hour
+)
+
+// overdueFrom is told whether somebody holds the job's lock.
+func (r Record) overdueFrom(isHeld bool) time.Time {
+	late := r.History.Newest().Started.Sub(r.Due)
+	hasCrashed := r.IsRunning() && !isHeld
+	switch {
+	case r.State == Done:
+		return r.Next
+	case r.Failures > 0, hasCrashed, !r.Owed.Equal(r.Due):
+		return r.Owed
+	case r.IsRunning() && r.Interruptions == 0:
+		return r.Next
+	case r.Streak > 0, r.Interruptions >= manyMoves && late > longRollout:
+		return r.Owed
+	case r.IsRunning(): // a repeat after a move has as much time as a first attempt
+		return r.Next.Add(max(0, late))
+	}
+	return r.Next
 }
 
 // countManualRuns adds them to what the record says of successes and failures.

@@ -188,13 +188,25 @@ func TestDetachedRunOutlivesItsLockAndStillDrains(t *testing.T) {
 						return nil
 					})
 				})
-				if !isLost {
-					cancelTask()
-				}
-				all.Wait()
+				time.Sleep(2 * time.Second)
 				cancelTask()
+				all.Wait()
 			}
 		}
+	})
+}
+
+func TestLossEndsARunWhoseContextWasMergedByHand(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *testcluster.Cluster) {
+		cl := c.Client()
+		time.AfterFunc(time.Second, func() { c.Expire("outer") })
+		wantTakes(t, "the run", time.Second, func() {
+			wantIs(t, client.Do(t.Context(), cl, "outer", withToken(func(held context.Context) error {
+				merged, cancel := context.WithCancel(context.WithoutCancel(held))
+				defer context.AfterFunc(held, func() { time.Sleep(time.Millisecond); cancel() })()
+				return callOnce(merged, cl, "once", workFor(time.Hour))
+			})), client.ErrLockLost)
+		})
 	})
 }
 
@@ -231,6 +243,14 @@ func TestOneWarningNamesWorkThatRunsOutOfTime(t *testing.T) {
 		"Do in Lead": {func(ctx context.Context, cl client.Client) error {
 			return underLock(cl)["Lead"](ctx, "outer", func(ctx context.Context) error { return underLock(cl)["Do"](ctx, "inner", hang) })
 		}, 20 * time.Second, `lock="inner, outer"`},
+		"Lead long after a run with more time": {func(ctx context.Context, cl client.Client) error {
+			return underLock(cl)["Lead"](ctx, "outer", func(ctx context.Context) error {
+				removed, remove := context.WithCancel(ctx)
+				defer remove()
+				_ = callJob(removed, cl, func(context.Context) error { remove(); return workFor(time.Second)(ctx) }, schedule.WithDrain(time.Hour))
+				return hang(ctx)
+			})
+		}, 20 * time.Second, "lock=outer"},
 		"Once that hangs": {func(ctx context.Context, cl client.Client) error {
 			return callOnce(ctx, cl, "once", hang)
 		}, 23 * time.Second, "lock=once"},
@@ -272,7 +292,11 @@ func TestHungWorkInAnotherGoroutineDelaysAResignationOnlyForItsTime(t *testing.T
 		start := make(chan context.Context, 2)
 		all.Go(func() { _ = underLock(cl)["Do"](<-start, "inner", stopsIn(time.Minute)) })
 		all.Go(func() {
-			_ = election.Run(ctx, withToken(func(ctx context.Context) error { start <- ctx; terms <- struct{}{}; return nil }))
+			_ = election.Run(ctx, withToken(func(ctx context.Context) error {
+				start <- ctx
+				terms <- struct{}{}
+				return stopsIn(15 * time.Second)(ctx) // both share the time
+			}))
 		})
 		<-terms
 		time.Sleep(time.Second)

@@ -41,8 +41,16 @@ type Run struct {
 	told   context.Context // ends with caller, but looks at no lease, so a lease's hook may ask it
 	forget context.CancelFunc
 
-	loss   atomic.Pointer[error] // of a lock around it
-	ranOut atomic.Bool           // its own time has ended it
+	loss   atomic.Pointer[lockLoss] // of a lock around it
+	ranOut atomic.Bool              // its own time has ended it
+}
+
+// mergeDelay is how long the loss of a lock may take to end a context that a program has merged with that lock's.
+const mergeDelay = time.Second
+
+type lockLoss struct {
+	cause error
+	at    time.Time
 }
 
 // NewRun returns a run that has not begun. Call End after its hold was released.
@@ -62,7 +70,7 @@ func NewRun(caller context.Context, c clock.Clock, drain time.Duration) *Run {
 func (r *Run) Begin(hold context.Context) bool {
 	r.work, r.begun = WorkOf(hold), time.Now()
 	r.told, r.forget = context.WithCancel(r.caller)
-	r.work.State().makeNest().run.Store(r) // first, so that a Close or a hold either sees the run or is seen by it
+	nestOf(r.work).run.Store(r) // first, so that a Close or a hold either sees the run or is seen by it
 	closing, outer := r.work.Releases().Draining(), runAround(r.work.Outer())
 	isTooLate := chans.IsClosed(closing) && (outer == nil || outer.Err() != nil)
 	if r.caller.Err() != nil || isTooLate || !r.detach() {
@@ -94,31 +102,40 @@ func (r *Run) awaitPlannedEnd(closing <-chan struct{}, outer *Run) {
 // useTime lets the run go on for its time to drain, and cancels it then.
 func (r *Run) useTime() {
 	defer context.AfterFunc(r.told, func() {
-		if loss := r.loss.Load(); loss != nil {
-			r.cancel(*loss)
+		if loss := r.loss.Load(); loss != nil && time.Since(loss.at) < mergeDelay {
+			r.cancel(loss.cause)
 		} else if cause := context.Cause(r.told); IsUnplanned(cause) {
 			r.cancel(cause)
 		}
 	})()
 	for outer := range around(r.work) {
-		drain := &outer.State().makeNest().drain
-		for old := drain.Load(); old < int64(r.drain) && !drain.CompareAndSwap(old, int64(r.drain)); old = drain.Load() {
+		if outer.Err() != nil {
+			nestOf(outer).shareTime(r.drain)
 		}
 	}
-	left := r.drain
-	if stop := r.work.Releases().stopBegun(); !stop.IsZero() {
-		left -= time.Since(later(stop, r.begun))
-	}
-	r.clock.Sleep(r, left)
+	r.clock.Sleep(r, r.drain-r.timeUsed())
 	r.ranOut.Store(r.Err() == nil && r.drain > 0)
 	r.cancel(context.Cause(r.caller))
+}
+
+// timeUsed is how long the host has been shutting down. A host that still starts a run when that time is
+// over has a longer shutdown of its own, so such a run counts from its start.
+func (r *Run) timeUsed() time.Duration {
+	switch stop := r.work.Releases().stopBegun(); {
+	case stop.IsZero():
+		return 0
+	case r.begun.Sub(stop) > max(r.drain, DefaultDrain):
+		return time.Since(r.begun)
+	default:
+		return time.Since(stop)
+	}
 }
 
 // cut is for the end of a lock or a run around this one. If the caller's context goes on, it was detached from that.
 // After a loss, it may also be about to end, by a context that was merged with the lock's.
 func (r *Run) cut(cause error) {
 	if errors.Is(cause, ErrLockLost) {
-		r.loss.Store(&cause)
+		r.loss.Store(&lockLoss{cause, time.Now()})
 	}
 	if r.told.Err() != nil {
 		r.cancel(cause)

@@ -60,23 +60,29 @@ type WorkState struct {
 
 // nest is the part of a WorkState for runs, and for work inside work.
 type nest struct {
-	inner    roster[Worker]      // at any depth, until its function has returned
-	run      atomic.Pointer[Run] // nil unless this work is one
-	drain    atomic.Int64        // the longest time that a run inside it has got to finish
-	unlocked context.Context     // ends with Unlock
+	inner    roster[Worker]            // at any depth, until its function has returned
+	run      atomic.Pointer[Run]       // nil unless this work is one
+	drain    atomic.Int64              // the longest time that a run inside it has got to finish, since it was told to stop
+	ended    atomic.Pointer[time.Time] // when its context has
+	unlocked context.Context           // ends with Unlock
 	unlock   context.CancelFunc
 }
 
 func (s *WorkState) has(flags uint32) bool { return s.flags.Load()&flags != 0 }
 
-func (s *WorkState) makeNest() *nest {
+func nestOf(w Work) *nest {
+	s := w.State()
 	if s.nest.Load() == nil {
 		n := new(nest)
 		n.unlocked, n.unlock = context.WithCancel(context.Background())
-		s.nest.CompareAndSwap(nil, n)
+		if s.nest.CompareAndSwap(nil, n) {
+			context.AfterFunc(w, n.noteEnd)
+		}
 	}
 	return s.nest.Load()
 }
+
+func (n *nest) noteEnd() { n.ended.CompareAndSwap(nil, new(time.Now())) }
 
 func (s *WorkState) run() *Run {
 	if n := s.nest.Load(); n != nil {
@@ -120,6 +126,12 @@ func (s *WorkState) timeToStop() time.Duration {
 	return DefaultDrain
 }
 
+func (n *nest) shareTime(d time.Duration) {
+	for old := n.drain.Load(); old < int64(d) && !n.drain.CompareAndSwap(old, int64(d)); {
+		old = n.drain.Load()
+	}
+}
+
 // around yields the work around w, from the inside out.
 func around(w Work) iter.Seq[Work] {
 	return func(yield func(Work) bool) {
@@ -151,7 +163,7 @@ func runAround(w Work) *Run {
 // Enter lists work in all work around it. Call it before the function, and Exit after that.
 func Enter(w Work) {
 	for outer := range around(w) {
-		outer.State().makeNest().inner.add(w)
+		nestOf(outer).inner.add(w)
 	}
 }
 
@@ -163,18 +175,19 @@ func Exit(w Work) {
 	}
 	w.State().flags.Or(returned)
 	for outer := range around(w) {
-		outer.State().makeNest().inner.remove(w)
+		nestOf(outer).inner.remove(w)
 	}
 }
 
 func awaitInner(w Work) {
-	begun, n := time.Now(), w.State().makeNest()
+	n := nestOf(w)
+	n.noteEnd()
 	AwaitRuns(w)
 	if w.State().has(unlocked) {
 		return
 	}
 	told := toldInside(w)
-	n.inner.await(told, n.unlocked.Done(), newPatience(begun, told).limit)
+	n.inner.await(told, n.unlocked.Done(), newPatience(*n.ended.Load(), told).limit)
 	if !w.State().has(unlocked) {
 		warnOfLate(told, "work under a lock has not stopped in time, so the lock around it is released")
 	}

@@ -89,6 +89,9 @@ func judgeJob(job jobrecord.Status) (f Finding, found bool) {
 	case job.Doubled:
 		f = warning(`Two jobs seem to share the name "%s": one client runs it twice.`, job.Name)
 		advice = rename
+	case endsWithStoppedManualRun(job):
+		f = Finding{Level: Info, Text: fmt.Sprintf(`A shutdown has interrupted a manual run of the job "%s", and nothing repeats it.`, job.Name)}
+		advice = "If you still need it, start it again with raftlock job run. This note ends with the next run."
 	default:
 		return f, false
 	}
@@ -104,6 +107,12 @@ func hasFailedByHand(job jobrecord.Status) bool {
 		}
 	}
 	return false
+}
+
+// endsWithStoppedManualRun reports whether the last attempt is a manual run that a planned end has interrupted.
+func endsWithStoppedManualRun(job jobrecord.Status) bool {
+	a := job.LastManual()
+	return a.WasStopped() && job.WithHistory().History[0] == a
 }
 
 // lastError is a sentence with a leading space, or "" if the job has succeeded since.

@@ -81,3 +81,26 @@ func TestFailedManualRunIsAFinding(t *testing.T) {
 		}
 	})
 }
+
+func TestManualRunThatAShutdownInterruptsIsANote(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.repeat(1, time.Hour, func(ctx context.Context, locks client.Client) {
+			ctx, sigterm := context.WithCancel(ctx)
+			defer sigterm()
+			time.AfterFunc(time.Second, func() {
+				if _, err := schedule.Trigger(ctx, locks, "report", time.Time{}); err != nil {
+					s.Error(err)
+				}
+			})
+			_ = schedule.Run(ctx, locks, "report", "@daily", func(ctx context.Context, _ time.Time, _ int64) error {
+				sigterm()
+				<-ctx.Done()
+				return nil
+			})
+		})
+		time.Sleep(time.Minute)
+		if v := s.read(""); v.State != overview.OK || !finds(v, "has interrupted a manual run") {
+			s.Error(v.State, v.Findings)
+		}
+	})
+}

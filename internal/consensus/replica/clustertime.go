@@ -110,7 +110,9 @@ func (c *clusterClock) applied(stamp command.Time) {
 }
 
 // stopped counts time that has passed between the anchor's stamp and the start of this member (rule 12).
-func (c *clusterClock) stopped(d time.Duration) { c.anchor.stamp = c.anchor.stamp.Plus(command.Span(d)) }
+func (c *clusterClock) stopped(d time.Duration) {
+	c.anchor.stamp = c.anchor.stamp.Plus(command.Span(d))
+}
 
 // isQuiet reports whether the last entry was applied more than an election time-out ago.
 func (c *clusterClock) isQuiet() bool { return c.counted-c.anchor.at > c.maxJump/2 }

@@ -7,6 +7,10 @@ BENCHPKGS ?= ./...
 arbiter-table: ## measure how processes without disks heal through an arbiter in PostgreSQL (Linux, 6 minutes; ARGS=flags)
 	$(GO) -C $(STORES) test -vet=off -count=1 -v -timeout 30m -run '^TestHealing$$' . -servers -arbiter.table $(ARGS)
 
+.PHONY: row-jobs
+row-jobs: ## run a job for each of 5 000 rows on three processes, through a rollout and a kill -9 (Linux, PostgreSQL, 2 minutes)
+	RAFTLOCK_LONG=1 $(GO) -C $(STORES) test -vet=off -count=1 -v -run '^TestLongRowsInProcesses$$' . -servers
+
 .PHONY: one-call-table
 one-call-table: ## the same and more, with embed.Run, no setting and a network namespace for each instance (root, 15 minutes)
 	@if [ "$$(id -u)" != 0 ]; then echo "skipped: network namespaces need root"; else \

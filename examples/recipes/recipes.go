@@ -1,10 +1,11 @@
-// Package recipes has solutions to copy. Its tests run each of them on several instances.
-// [docs/guides/locks.md] explains the calls and options that they use.
+// Package recipes has solutions to copy. Its tests run them on several instances. Those of [Rows] need
+// a database, and are in tests/stores. [docs/guides/locks.md] explains the calls and options that they use.
 //
 // [docs/guides/locks.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -93,6 +94,25 @@ func Reserve(ctx context.Context, locks client.RaftLockClient, reserve Work) err
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return client.Do(ctx, locks, "stock", reserve, client.WithWait(2*time.Second))
+}
+
+// Export starts long work unless that is running already. Answer ErrLockHeld with 409, and an outage with 503.
+// Only the attempt has a deadline, so the answer takes at most 2 s, and the work as long as it needs.
+//
+// If a machine dies during an export, other calls fail with ErrLockHeld for one TTL.
+//
+// Do not use it where nothing waits for it at a shutdown, as http.Server.Shutdown does: Close waits for no Hold.
+func Export(ctx context.Context, locks client.RaftLockClient, customer string, export Work) error {
+	trying, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	held, err := client.Hold(trying, locks, "shop/export/"+customer, client.NoWait())
+	if err != nil {
+		return err // 409 for client.ErrLockHeld, and otherwise 503
+	}
+	defer held.Release(ctx)
+	working, done := held.Bind(ctx) // ends with the request, or if the lock is lost
+	defer done(nil)
+	return cmp.Or(export(working, held.Token()), held.Err())
 }
 
 // Migrate is called by every instance at its start. hasPending asks the database whether a migration

@@ -263,3 +263,40 @@ func TestOwnerUnlocksAtAnotherInstanceAfterAStopOfAll(t *testing.T) {
 		want(true)(TryLock(t.Context(), locks, "order", "web-2", 3*time.Minute))
 	})
 }
+
+func TestExportAnswersSoonAndWorksLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3)
+		locks, other := cluster.Client(), cluster.Client()
+		refused := func(within time.Duration) error {
+			begun := time.Now()
+			err := Export(t.Context(), other, "ada", func(context.Context, int64) error { return nil })
+			if took := time.Since(begun); err == nil || took > within {
+				t.Errorf("got %v after %v", err, took)
+			}
+			return err
+		}
+		err := Export(t.Context(), locks, "ada", func(ctx context.Context, _ int64) error {
+			time.Sleep(time.Minute)
+			if err := refused(100 * time.Millisecond); !errors.Is(err, client.ErrLockHeld) {
+				t.Errorf("a busy lock gives %v", err)
+			}
+			return ctx.Err()
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		err = Export(t.Context(), locks, "ada", func(ctx context.Context, _ int64) error {
+			cluster.Expire("shop/export/ada")
+			<-ctx.Done()
+			return nil
+		})
+		if !errors.Is(err, client.ErrLockLost) {
+			t.Errorf("a lost lock gives %v", err)
+		}
+		other.Cut()
+		if err := refused(2100 * time.Millisecond); errors.Is(err, client.ErrLockHeld) {
+			t.Errorf("an outage gives %v", err)
+		}
+	})
+}

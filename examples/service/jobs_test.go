@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,12 +14,21 @@ import (
 // Virtual time begins on 1 January 2000, at 00:00 UTC.
 func TestReportIsWrittenEachNightInBerlinTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cluster := testcluster.New(t, 3)
+		s, db := newService(t, cluster.Client()) // with an empty database
 		ctx, cancel := context.WithTimeout(t.Context(), 48*time.Hour)
 		defer cancel()
-		s, db := newService(t, testcluster.New(t, 1).Client())
-		if err := s.runReports(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(err)
+		var replicas sync.WaitGroup
+		for range 3 {
+			replica := s
+			replica.locks = cluster.Client()
+			replicas.Go(func() {
+				if err := replica.runReports(ctx); !errors.Is(err, context.DeadlineExceeded) {
+					t.Error(err)
+				}
+			})
 		}
+		replicas.Wait()
 		var dues string
 		if err := db.QueryRow("SELECT group_concat(due, ' ') FROM reports").Scan(&dues); err != nil {
 			t.Fatal(err)

@@ -109,7 +109,8 @@ func (e *StaleError) Error() string {
 	text += " (if new holders are refused too, the stored token is from another cluster; if that is another service's," +
 		" give each service its own lock names, or its own table with fence.WithTable"
 	if hours := ahead / tokensPerHour; hours >= 1 {
-		text += fmt.Sprintf("; if it is %d h ahead because the data is a copy, as of production's, stop all holders, and reset the stored tokens to 0", hours)
+		text += fmt.Sprintf("; if it is %d h ahead because the data is a copy, as of production's, stop all holders, and reset the stored tokens to 0;"+
+			" in a test, use an empty database, because a test's cluster has lower tokens than one with an arbiter", hours)
 	}
 	return text + ")"
 }

@@ -54,7 +54,7 @@ func (d *DB) checkSchema(creates bool, queryRow func(query string) scanner) (*DB
 	}
 	if rival.Valid {
 		return d, fmt.Errorf("%w: the search_path selects %[2]s, but %[3]s has a table %[4]s; if that has this service's tokens, use fence.WithTable(%[5]q);"+
-			" if it is another environment's, use fence.WithTable(%[6]q)", errAmbiguous, own.String, rival.String, d.table, rival.String+"."+d.table, own.String+"."+d.table)
+			" if it is another environment's or test's, use fence.WithTable(%[6]q)", errAmbiguous, own.String, rival.String, d.table, rival.String+"."+d.table, own.String+"."+d.table)
 	}
 	if creates || tables == 0 {
 		d.checked.Store(nil)

@@ -24,7 +24,7 @@ func TestChangedSearchPathHidesNoTokens(t *testing.T) {
 	wantBoth := func(err error) {
 		t.Helper()
 		wantText(t, err, `fence.WithTable("v1.raftlock_fences")`)
-		wantText(t, err, `fence.WithTable("v2.raftlock_fences")`)
+		wantText(t, err, `or test's, use fence.WithTable("v2.raftlock_fences")`)
 	}
 	paths := []string{"search_path=v2", "search_path=v2,v1"}
 

@@ -19,7 +19,9 @@ func fieldsOf(words []string, seconds bool) ([]string, error) {
 	case strings.Contains(text, ", "), strings.Contains(text, " ,"):
 		return nil, errors.New("a space beside a comma begins a new field: remove that space, as in 1,5")
 	case hasYear(words):
-		return nil, errors.New("it seems to end in a year, which is not supported: remove the year")
+		return nil, errors.New("it seems to end in a year, which is not supported: remove the year; for work that is due only once, see " + rowsRecipe)
+	case slices.ContainsFunc(words, spreadStart.MatchString):
+		return nil, errors.New("H and ~ are not supported: give a fixed value, such as a minute from 0 to 59; to spread the starts of many jobs, see " + rowsRecipe)
 	case seconds && len(words) != allFields:
 		return nil, errors.New("with WithSeconds or --seconds, give six fields: second, minute, hour, day of month, month, day of week")
 	case !seconds && len(words) == allFields:
@@ -48,6 +50,11 @@ func hasYear(words []string) bool {
 }
 
 var year = regexp.MustCompile(`\d{4}`)
+
+// spreadStart finds the hashed value of Jenkins, and the random one of OpenBSD's cron.
+var spreadStart = regexp.MustCompile(`(?i)(^|,)H($|[,/(])|^[\w,/-]*~[\w,/~-]*$`)
+
+const rowsRecipe = "https://github.com/raftlock/raftlock/blob/main/docs/guides/jobs.md#a-job-for-each-row"
 
 // weekdayNumber finds the numbers that stand for a day, and not for a step or a week of the month.
 var weekdayNumber = regexp.MustCompile(`(?:^|[+,-])(\d+)`)

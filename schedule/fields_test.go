@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/raftlock/raftlock/client"
 )
@@ -36,4 +37,17 @@ func TestJobWithSecondsKeepsItsRecord(t *testing.T) {
 			f.Errorf("the record has %q", got)
 		}
 	})
+}
+
+func TestRefusalsPointToTheRecipeForRows(t *testing.T) {
+	for text, points := range map[string]bool{
+		"0 2 1 1 * 2027": true, "0 0 2 * * ? 2027": true, "H * * * *": true, "H/15 * * * *": true, "0 h(0-7) * * *": true,
+		"1,H * * * *": true, "~ * * * *": true, "0~30 2 * * *": true, "0 2 * * MON~FRI": true, "0~59/10 * * * *": true,
+		"0 2 * * THU": false, "0 2 1 MARCH *": false, "0 2 * * TH": false, "0 2 * * * ~/backup.sh": false, "@hourly": false, "@every 1h": false,
+	} {
+		_, err := Next(text, time.Now(), 1)
+		if got := err != nil && strings.Contains(err.Error(), rowsRecipe); got != points {
+			t.Errorf("%q: got %v", text, err)
+		}
+	}
 }

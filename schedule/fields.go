@@ -21,7 +21,7 @@ func fieldsOf(words []string, seconds bool) ([]string, error) {
 	case hasYear(words):
 		return nil, errors.New("it seems to end in a year, which is not supported: remove the year; for work that is due only once, see " + rowsRecipe)
 	case slices.ContainsFunc(words, spreadStart.MatchString):
-		return nil, errors.New("H and ~ are not supported: give a fixed value, such as a minute from 0 to 59; to spread the starts of many jobs, see " + rowsRecipe)
+		return nil, errors.New("it has H or ~, which is not supported: give a fixed value, such as a minute from 0 to 59; to spread the starts of many jobs, see " + rowsRecipe)
 	case seconds && len(words) != allFields:
 		return nil, errors.New("with WithSeconds or --seconds, give six fields: second, minute, hour, day of month, month, day of week")
 	case !seconds && len(words) == allFields:

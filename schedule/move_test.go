@@ -27,7 +27,7 @@ func TestMovedRunHasNotFailedAndIsNotOverdue(t *testing.T) {
 		}
 		f.start(f.Client(), "1 0 * * *", lasting(time.Hour))
 		time.Sleep(20*time.Minute + time.Second/2)
-		if s := f.status(); s.FailuresInARow != 0 || s.Overdue != 0 || s.RunningFor != 20*60 || len(errs) > 0 {
+		if s := f.status(); s.FailuresInARow != 0 || s.Overdue != 0 || s.RunningFor != 20*60 || s.Attempt != 8 || len(errs) > 0 {
 			f.Errorf("during the repeat, the status is %+v, after %d errors", s, len(errs))
 		}
 	})

@@ -103,7 +103,9 @@ func jobRow(job jobrecord.Status) []string {
 		skipped = fmt.Sprintf("%d (last %s)", job.Skipped, zonedTime(job.LastSkipped))
 	}
 	runner := "-"
-	if job.RunningOn != "" {
+	if job.Attempt > 0 {
+		runner = fmt.Sprintf("%s (attempt %d, for %s)", job.RunningOn, job.Attempt, view.Span(job.RunningFor))
+	} else if job.RunningOn != "" {
 		runner = job.RunningOn + " (for " + view.Span(job.RunningFor) + ")"
 	}
 	return []string{job.Name, schedule, runner, next, overdue, skipped, zonedTime(job.LastSuccess), failure}

@@ -37,6 +37,8 @@ type Status struct {
 	Ahead float64 `json:"ahead_seconds,omitempty"`
 	// RunningFor is the age of the attempt on RunningOn.
 	RunningFor float64 `json:"running_seconds,omitempty"`
+	// Attempt counts the attempts for the due time that is running, from 2. It is 0 for a first one, and a manual run.
+	Attempt int64 `json:"attempt,omitempty"`
 	// Skipped counts the due times that were never started.
 	Skipped     int64     `json:"skipped,omitempty"`
 	LastSkipped time.Time `json:"last_skipped,omitzero"`
@@ -134,6 +136,9 @@ func (j *Job) status(name, holder string, now time.Time) Status {
 	}
 	if holder != "" {
 		s.RunningFor = max(0, now.Sub(j.runningSince())).Truncate(time.Second).Seconds()
+	}
+	if earlier := r.Failures + r.Interruptions; holder != "" && r.IsRunning() && earlier > 0 {
+		s.Attempt = earlier + 1
 	}
 	if j.Control(Manual).Serial != 0 {
 		s.countManualRuns()

@@ -10,7 +10,9 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/group"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
 	"github.com/raftlock/raftlock/mutex"
+	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -29,6 +31,7 @@ type process struct {
 	*service
 	*testcluster.Instance
 	locks     client.Client
+	history   func(context.Context) (*pb.History, error)
 	sets      map[time.Duration]*mutex.Set
 	elections map[string]*group.Election
 	lists     chan []string
@@ -52,7 +55,7 @@ func (s *service) start() *process {
 	s.starting.Lock()
 	defer s.starting.Unlock()
 	p.Instance = s.d.Start("")
-	s.processes[p.Instance] = p
+	s.processes[p.Instance], p.history = p, clusterhooks.OfDeployment(s.d).HistoryOf(p.Name())
 	if p.locks = p.Client(); s.host == remote {
 		p.locks = s.d.Dial()
 	}

@@ -216,17 +216,22 @@ type pageSource struct {
 func (s pageSource) GetHistory(ctx context.Context) (*pb.History, error) { return s.history(ctx) }
 
 func (s *service) readPage() {
-	if s.event.alarms || len(s.running) == 0 || time.Since(s.lastLook) < lookEvery {
+	var from *process
+	if len(s.running) > 0 {
+		from = s.running[len(s.running)-1]
+	} else if at := s.anyPiece(); at != nil { // all are stopping, but that one still serves
+		from = at.on
+	}
+	if s.event.alarms || from == nil || time.Since(s.lastLook) < lookEvery {
 		return
 	}
-	from := s.running[len(s.running)-1]
 	select {
 	case <-from.Ready():
 	default:
 		return // a load balancer would not choose it
 	}
 	s.lastLook = time.Now()
-	view := overview.Read(s.t.Context(), pageSource{from.Client(), clusterhooks.OfDeployment(s.d).HistoryOf(from.Name())}, "")
+	view := overview.Read(s.t.Context(), pageSource{from.Client(), from.history}, "")
 	for _, f := range view.Findings {
 		if f.Level != overview.Info && f.Level != overview.OK {
 			s.fault("the page says: " + f.Text)

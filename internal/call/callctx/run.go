@@ -1,6 +1,7 @@
 package callctx
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,8 +115,12 @@ func (r *Run) useTime() {
 		}
 	}
 	r.clock.Sleep(r, r.drain-r.timeUsed())
-	r.ranOut.Store(r.Err() == nil && r.drain > 0)
-	r.cancel(context.Cause(r.caller))
+	cause := context.Cause(r.caller)
+	if r.Err() == nil && r.drain > 0 {
+		r.ranOut.Store(true)
+		cause = fmt.Errorf("the run has not finished within %v of a planned end: %w", r.drain, cmp.Or(cause, context.Canceled))
+	}
+	r.cancel(cause)
 }
 
 // timeUsed is how long the host has been shutting down. A host that still starts a run when that time is

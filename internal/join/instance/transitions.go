@@ -109,7 +109,10 @@ func (k *knowledge) clientStatus(r *census.Report) *client.MemberStatus {
 func (k *knowledge) plannedChange() string {
 	step, t := shownChange(&k.view), &k.transitions
 	blamesMember := slices.Contains(failureReasons, step.Reason) && k.transitionOf(t.about) == ""
-	if step.Action == autopilot.None || blamesMember || !isWithin(t.since, statustext.PlannedFor) {
+	// The last voter stays for as long as work may drain, which WithDrain can make long.
+	servesDrains := k.view.Voters() == 1 && step.Action == autopilot.Wait &&
+		slices.ContainsFunc(k.view.Instances, func(r census.Report) bool { return r.Drains })
+	if step.Action == autopilot.None || blamesMember || !isWithin(t.since, statustext.PlannedFor) && !servesDrains {
 		return ""
 	}
 	return cmp.Or(t.about, k.Name) // a wait for any free instance is about no other

@@ -36,7 +36,8 @@ function fillJob(row, job) {
   put($(".name", row), job.name);
   put($(".schedule", row), job.schedule);
   put($(".holder", row), clientName(job.running_on ?? "–"));
-  put($(".running", row), job.running_on ? `for ${span(job.running_seconds ?? 0)}` : "");
+  const repeat = job.attempt ? `attempt ${number(job.attempt)}, ` : "";
+  put($(".running", row), job.running_on ? `${repeat}for ${span(job.running_seconds ?? 0)}` : "");
   put($(".next", row), job.paused ? "paused" : when(job.next));
   const notes = [
     job.overdue_seconds && `overdue by ${span(job.overdue_seconds)}`,

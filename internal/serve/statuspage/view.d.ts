@@ -78,6 +78,7 @@ interface Job {
   schedule: string;
   running_on?: string;
   running_seconds?: number;
+  attempt?: number;
   next?: string;
   overdue_seconds: number;
   last_success?: string;

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/grouprecord"
 )
@@ -164,7 +165,7 @@ func (s *spreader) attempt(ctx context.Context, r *run) {
 	err := client.Do(ctx, s.client, grouprecord.ItemLock(s.group, r.item), func(held context.Context, token int64) error {
 		granted = true
 		s.backOff(held, r)
-		s.runWork(callctx.Lasting(held, token), r, token)
+		s.runWork(s.asItem(held, token), r, token)
 		return nil
 	}, opts...)
 	switch {
@@ -181,6 +182,13 @@ func (s *spreader) attempt(ctx context.Context, r *run) {
 		}
 		s.clock.Sleep(ctx, 5*lockPause)
 	}
+}
+
+// asItem tells package fence, and a Close, that the work is an item's.
+func (s *spreader) asItem(held context.Context, token int64) context.Context {
+	grant := grantinfo.Of(held, token)
+	grant.Group = s.group
+	return callctx.Lasting(context.WithValue(held, grantinfo.Key{Token: token}, grant), token)
 }
 
 // runWork reports how the work has ended.

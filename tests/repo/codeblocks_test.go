@@ -63,6 +63,7 @@ var claims = []claim{
 	{page: "docs/guides/deployment.md", source: "tests/stores/guide_lifecycle_test.go", test: "TestRecipesOfAServicesLifecycle"},
 	{page: "README.md", source: "examples/remote/main.go", file: "examples/remote/main_test.go", test: "TestProgramSurvivesARolloutAndATakeover"},
 	{page: "README.md", source: "testcluster/example_test.go", file: "testcluster/example_test.go", test: "Example_crash"},
+	{page: "docs/guides/groups.md", source: "tests/stores/guide_groups_test.go", test: "TestItemsAreFencedAsInTheGuide"},
 	{page: "docs/guides/groups.md", source: "examples/partitions/service.go", file: "examples/partitions/main_test.go", test: "TestLongRolloutAndKill"},
 	{page: "docs/guides/jobs.md", source: "tests/stores/rows_test.go", test: "TestRows"},
 	{page: "docs/guides/jobs.md", source: "examples/service/jobs_test.go", test: "TestReportIsWrittenEachNightInBerlinTime"},

@@ -97,6 +97,7 @@ func TestProgramsOfTheStoresGuide(t *testing.T) {
 	}
 	t.Run("goose with Check", func(t *testing.T) { checkFencedMigration(t, d.open(t)) })
 	t.Run("goose with a session lock", func(t *testing.T) { checkLockedMigration(t, d.open(t)) })
+	t.Run("checkpoints", func(t *testing.T) { checkCheckpoints(t, d.open(t)) })
 	t.Run("maintenance", func(t *testing.T) { checkMaintenance(t, d.open(t)) })
 	t.Run("MariaDB", func(t *testing.T) {
 		checkCleanUpBlocksNoName(t, database{dialect: fence.MySQL, driver: "mysql", source: startMariaDB(t)}.open(t))

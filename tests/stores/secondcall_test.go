@@ -103,7 +103,7 @@ func TestLastingWorkMayAskOnceAgain(t *testing.T) {
 			return group.NewElection(c, "bills").Run(ctx, fn)
 		},
 		"Spread": func(ctx context.Context, c client.Client, fn work) error {
-			return group.Spread(ctx, c, "bills", []string{"0"}, func(ctx context.Context, _ string, token int64) error { return fn(ctx, token) })
+			return group.Spread(ctx, c, "shop", []string{"0"}, func(ctx context.Context, _ string, token int64) error { return fn(ctx, token) })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,6 +15,7 @@ type Grant struct {
 	Locks   []string      // all locks of the hold, for which the token is valid; read-only
 	Service string        // the name of the cluster's arbiter, or ""
 	Lasts   bool          // the work is a leader's or an item's, which is no single run
+	Group   string        // of the item whose lock is Locks[0], or ""
 	Runs    *atomic.Value // for package fence, which counts the calls of Once of one run in it
 }
 

@@ -21,6 +21,7 @@ const (
 	// searchYears covers the longest gap between two due times: that between two fifth Mondays of February.
 	searchYears = 40
 	maxNext     = 10_000
+	utcOffset   = "+00:00"
 )
 
 // expression is a parsed cron expression in a time zone. Its times are whole seconds.
@@ -53,6 +54,7 @@ func Next(expression string, after time.Time, n int, opts ...Option) ([]time.Tim
 
 // Warnings explains the parts of a valid expression that people often misread. Run logs them. A step
 // larger than its field, such as */90 for minutes, matches only minute 0. Use "@every 90m".
+// An interval of whole days ignores its time zone.
 func Warnings(expression string) []string {
 	for _, opts := range [][]Option{nil, {WithSeconds()}} {
 		if e, err := optionsOf(opts).parse(expression); err == nil {
@@ -86,13 +88,17 @@ func (o options) parse(text string) (e *expression, err error) {
 func parseExpression(text string, location *time.Location, seconds bool) (*expression, error) {
 	words := strings.Fields(text)
 	text = strings.Join(words, " ")
-	e := &expression{text: jobrecord.Text(text + " (" + location.String() + ")"), location: location}
+	e := &expression{text: jobrecord.Text(text + " (" + zoneName(location) + ")"), location: location}
 	if interval, ok := strings.CutPrefix(text, "@every "); ok {
 		d, err := parse.Duration(interval)
 		if err != nil || d <= 0 || d%time.Second != 0 {
 			return nil, fmt.Errorf("the interval %q must be a positive number of whole seconds, such as 90s or 5m", interval)
 		}
 		e.every = int64(d / time.Second)
+		if january, july := offsetsOf(location); d%(24*time.Hour) == 0 && (january != utcOffset || july != utcOffset) {
+			e.warnings = []string{fmt.Sprintf(`%q ignores the time zone %s, and is due at midnight in UTC; `+
+				`for a local hour, use fields, as in "0 0 * * *" or "0 0 * * MON,THU"`, text, location)}
+		}
 		return e, nil
 	}
 	if strings.Contains(text, "TZ=") {
@@ -126,6 +132,25 @@ func parseExpression(text string, location *time.Location, seconds bool) (*expre
 		return nil, errors.New("the day of month does not exist in that month, or never has that day of week")
 	}
 	return e, nil
+}
+
+// zoneName tells zones apart, so that another zone counts as another schedule. Go calls the zone of
+// /etc/localtime "Local", whichever it is.
+func zoneName(location *time.Location) string {
+	name := location.String()
+	if name != "Local" && name != "" {
+		return name
+	}
+	january, july := offsetsOf(location)
+	return strings.TrimSpace(name + " " + strings.Join(slices.Compact([]string{january, july}), "/"))
+}
+
+// offsetsOf returns a zone's offsets in both seasons. The year is fixed, so that they are the same at each start.
+func offsetsOf(location *time.Location) (january, july string) {
+	in := func(month time.Month) string {
+		return time.Date(2026, month, 15, 0, 0, 0, 0, location).Format("-07:00")
+	}
+	return in(time.January), in(time.July)
 }
 
 // rangeFromAny finds a slip such as *-30 for */30. The parser ignores what follows the dash.

@@ -82,3 +82,40 @@ func mustParse(t *testing.T, text, zone string) *expression {
 	}
 	return e
 }
+
+func TestIntervalOfDaysWarnsOfItsZone(t *testing.T) {
+	for text, want := range map[string]int{
+		"CRON_TZ=America/New_York @every 2d": 1, "CRON_TZ=Europe/London @every 24h": 1,
+		"CRON_TZ=America/New_York @every 5m": 0, "CRON_TZ=Etc/UTC @every 2d": 0, "@every 2d": 0,
+	} {
+		if got := Warnings(text); len(got) != want {
+			t.Errorf("%s: the warnings are %q", text, got)
+		}
+	}
+}
+
+func TestCorrectedLocalZoneRepeatsNoRun(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		stop := f.start(f.Client(), "0 9 * * *", nil, WithLocation(time.FixedZone("Local", 0)))
+		sleepTo(16 * time.Hour)
+		stop()
+		f.start(f.Client(), "0 9 * * *", nil, WithLocation(time.FixedZone("Local", -5*60*60)))
+		f.wantRuns(17*time.Hour, "09:00")
+		f.wantRuns(39*time.Hour, "09:00 09:00")
+	})
+}
+
+func TestZoneWithoutANameIsKnownByBothSeasons(t *testing.T) {
+	london, err := time.LoadLocation("Europe/London")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if january, july := offsetsOf(london); january != "+00:00" || july != "+01:00" {
+		t.Errorf("the offsets are %s and %s", january, july)
+	}
+	for zone, want := range map[*time.Location]string{london: "Europe/London", time.UTC: "UTC", time.FixedZone("Local", 3600): "Local +01:00", time.FixedZone("", -3600): "-01:00"} {
+		if got := zoneName(zone); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

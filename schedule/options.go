@@ -68,6 +68,7 @@ func WithCatchUp(which CatchUp) Option { return func(o *options) { o.catchUp = w
 
 // WithLocation sets the time zone of the expression, and of the due times. The default is UTC,
 // or the zone that the expression names with CRON_TZ=. If you give both, they must be the same.
+// Another zone is another schedule, which repeats no past run. time.Local is known by its offsets in January and July.
 //
 // If daylight saving time skips a due time, the job runs when the clocks jump. If it repeats a due
 // time, the job runs only at the first occurrence. An expression that matches all 24 hours runs in

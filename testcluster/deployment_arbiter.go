@@ -45,10 +45,11 @@ type arbiterFaults struct {
 }
 
 // DeployWithArbiter is like [Deploy], but the instances have ephemeral disks and an arbiter with the
-// default grace period. They bootstrap the cluster themselves.
+// default grace period. As with embed.Run, they find each other only through that arbiter, and bootstrap
+// the cluster themselves.
 func DeployWithArbiter(tb testing.TB, instances int) *Deployment {
 	tb.Helper()
-	d := NewDeployment(tb, DeploymentConfig{Arbiter: true})
+	d := NewDeployment(tb, DeploymentConfig{Arbiter: true, WithoutJoin: true})
 	for range instances {
 		d.Start("")
 	}

@@ -3,14 +3,12 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
-	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // leaderRenewals is how often a leader renews in each TTL. With three, a TTL of 10 s would not always
@@ -65,8 +63,7 @@ func (t *leadTerms) apply(ctx context.Context, o *holdOptions) (_ context.Contex
 		o.ttl, o.req.TTL = terms.TTL, terms.TTL
 	}
 	if terms.Life != "" && !strings.Contains(o.req.ClientID, terms.Life) {
-		id := fmt.Sprintf("%s%s%08d", processID(), terms.Life, rand.N(100_000_000)) // each call of Lead has its own
-		o.req.ClientID = diagnostics.WithInstance(id, clientenv.Instance(t.client))
+		o.req.ClientID = clientenv.MortalID(t.client, NewClientID(""), terms.Life) // each call of Lead has its own
 	}
 	t.applied = terms
 	ctx, cancel = context.WithCancel(ctx)
@@ -82,9 +79,9 @@ func (t *leadTerms) apply(ctx context.Context, o *holdOptions) (_ context.Contex
 // haveChanged reports whether the last call was cancelled for other terms.
 func (t *leadTerms) haveChanged() bool { return t != nil && *t.heard.Load() != t.applied }
 
-// asLeader sets how a new grant is renewed, unless leader is nil.
+// asLeader sets how a new grant is renewed, unless leader is nil. An instance of a group only asks for the terms.
 func (l *holder) asLeader(leader *callctx.Leader, o offer) offer {
-	if leader == nil {
+	if leader == nil || input.IsGroupLock(l.lockID) {
 		return o
 	}
 	l.mu.state.Renewals = leaderRenewals

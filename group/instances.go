@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/grouprecord"
@@ -45,9 +46,16 @@ func (p *participant) announce(ctx context.Context, self grouprecord.Holder, upd
 		}
 	}
 	defer release()
+	// A wrapper may hide the client's terms, so the call asks for them. It keeps the first life that it hears.
+	asking := callctx.Options{Leader: &callctx.Leader{OnTerms: func(told callctx.LeaderTerms) {
+		if p.terms.Load().Life == "" {
+			p.terms.Store(&told)
+		}
+	}}}
 	for failures := 0; ctx.Err() == nil; {
 		limited, cancel := p.clock.WithTimeout(ctx, time.Minute) // WithWait could exceed the cluster's MaxWait
-		next, err := client.Hold(limited, p.client, grouprecord.NewInstanceLock(p.group), p.holdAs(self)...)
+		life := p.terms.Load().Life
+		next, err := client.Hold(asking.In(limited), p.client, grouprecord.NewInstanceLock(p.group), p.holdWhileAlive(self)...)
 		cancel()
 		switch {
 		case isPermanent(err):
@@ -55,6 +63,9 @@ func (p *participant) announce(ctx context.Context, self grouprecord.Holder, upd
 		case err == nil:
 			release()
 			last, failures = next, 0
+			if life != p.terms.Load().Life {
+				continue
+			}
 			select {
 			case self = <-updates:
 			case <-next.Done():

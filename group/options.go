@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
 	"github.com/raftlock/raftlock/internal/base/owned"
+	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
@@ -44,7 +46,8 @@ func WithMetadata(metadata map[string]string) Option {
 
 // WithTTL sets how long a crashed instance keeps its leadership, its items and its entry in the
 // group. The default is 10 s. An election follows the cluster's Limits.LeaderTTL, and the others
-// a lower Limits.DefaultTTL. See [client.WithTTL].
+// a lower Limits.DefaultTTL. See [client.WithTTL]. If the process of an embedded instance restarts in
+// its place, all of these end at once, as [client.Lead] describes.
 func WithTTL(ttl time.Duration) Option { return func(p *participant) { p.ttl = client.WithTTL(ttl) } }
 
 // OnError sets a function that [Announce] and [Spread] call for each failure that does not make
@@ -132,7 +135,8 @@ type participant struct {
 	capacity    *int
 	lists       <-chan []string
 
-	logs     *clientenv.Log // of Announce or Spread
+	terms    atomic.Pointer[callctx.LeaderTerms] // of the client that the announcements reach
+	logs     *clientenv.Log                      // of Announce or Spread
 	warnings loglimit.Limiter
 }
 
@@ -140,6 +144,7 @@ func newParticipant(locks client.RaftLockClient, name string, opts []Option) (*p
 	host, _ := os.Hostname() // the suffix alone is enough
 	p := &participant{client: locks, clock: clientenv.Clock(locks), group: strings.Clone(name), ttl: client.WithDefaultTTL(defaultTTL), place: Balance}
 	p.self.ID = input.Printable(cmp.Or(clientenv.Instance(locks), host), 64) + "-" + strings.ToLower(rand.Text()[:8])
+	p.terms.Store(new(clientenv.LeaderTerms(locks)))
 	for _, opt := range opts {
 		opt(p)
 	}
@@ -192,6 +197,16 @@ func (p *participant) checkOptions() error {
 // holdAs returns the options of a lock that shows h.
 func (p *participant) holdAs(h grouprecord.Holder) []client.HoldOption {
 	return []client.HoldOption{p.ttl, client.WithMetadata(h.Encode())}
+}
+
+// holdWhileAlive is holdAs for the lock of an instance or an item. Like a leader's, it is released by the
+// next process in this one's place.
+func (p *participant) holdWhileAlive(h grouprecord.Holder) []client.HoldOption {
+	opts := p.holdAs(h)
+	if life := p.terms.Load().Life; life != "" {
+		opts = append(opts, client.WithClientID(clientenv.MortalID(p.client, client.NewClientID(""), life)))
+	}
+	return opts
 }
 
 func (p *participant) report(item string, err error) {

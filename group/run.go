@@ -157,7 +157,7 @@ func (r *run) setClaim(c claim, free, ours bool) {
 }
 
 func (s *spreader) attempt(ctx context.Context, r *run) {
-	opts := s.holdAs(s.self)
+	opts := s.holdWhileAlive(s.self)
 	if !r.queues {
 		opts = append(opts, client.NoWait())
 	}

@@ -73,6 +73,9 @@ func NewInstanceLock(group string) string { return group + instanceInfix + rand.
 // ItemLock is the name of an item's lock.
 func ItemLock(group, item string) string { return group + itemInfix + item }
 
+// IsItemLock reports whether ItemLock returns that name.
+func IsItemLock(lockID string) bool { return strings.HasPrefix(lockID, ItemLock(GroupOf(lockID), "")) }
+
 // InstancePrefix begins the names of the locks of a group's instances.
 func InstancePrefix(group string) string { return group + instanceInfix }
 

@@ -2,7 +2,9 @@ package join
 
 import (
 	"context"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,12 +137,15 @@ func TestDeadStandbysDoNotKeepTheLead(t *testing.T) {
 	})
 }
 
-func TestOnlyLeadersEndWithTheirProcess(t *testing.T) {
+func TestOnlyLeadersAndItemsEndWithTheirProcess(t *testing.T) {
 	t.Parallel()
 	type work = func(context.Context, int64) error
 	long := client.WithTTL(30 * time.Second)
 	job := func(ctx context.Context, c client.Client, name string, fn work) {
 		_ = schedule.Run(ctx, c, name, "@every 1s", func(ctx context.Context, _ time.Time, token int64) error { return fn(ctx, token) }, schedule.WithDrain(0))
+	}
+	item := func(ctx context.Context, c client.Client, fn work) {
+		_ = group.Spread(ctx, c, "g", []string{"x"}, func(ctx context.Context, _ string, token int64) error { return fn(ctx, token) }, group.WithTTL(30*time.Second))
 	}
 	behind := func(wrapper string) campaign {
 		return func(ctx context.Context, c client.Client, fn work) { lead(long)(ctx, wrapped(c)[wrapper], fn) }
@@ -154,16 +159,53 @@ func TestOnlyLeadersEndWithTheirProcess(t *testing.T) {
 		"an election": {func(ctx context.Context, c client.Client, fn work) {
 			_ = group.NewElection(c, "outbox", group.WithTTL(30*time.Second)).Run(ctx, fn)
 		}, true},
-		"WithClientID": {lead(long, client.WithClientID("own")), false},
-		"Do":           {func(ctx context.Context, c client.Client, fn work) { _ = client.Do(ctx, c, "outbox", fn) }, false},
-		"a job":        {func(ctx context.Context, c client.Client, fn work) { job(ctx, c, "outbox", fn) }, false},
-		"Spread": {func(ctx context.Context, c client.Client, fn work) {
-			_ = group.Spread(ctx, c, "g", []string{"x"}, func(ctx context.Context, _ string, token int64) error { return fn(ctx, token) }, group.WithTTL(30*time.Second))
+		"WithClientID":                     {lead(long, client.WithClientID("own")), false},
+		"Do":                               {func(ctx context.Context, c client.Client, fn work) { _ = client.Do(ctx, c, "outbox", fn) }, false},
+		"a job":                            {func(ctx context.Context, c client.Client, fn work) { job(ctx, c, "outbox", fn) }, false},
+		"an item":                          {item, true},
+		"an item behind an opaque wrapper": {func(ctx context.Context, c client.Client, fn work) { item(ctx, wrapped(c)["opaque"], fn) }, true},
+		"a job inside an item": {func(ctx context.Context, c client.Client, fn work) {
+			item(ctx, c, func(ctx context.Context, _ int64) error { job(ctx, c, "outbox", fn); return nil })
 		}, false},
 	} {
 		withLeader(t, 1, c.run, func(e electorate, leader *testcluster.Instance) {
 			if gap := e.next(func() { e.restartInPlace(leader) }); c.isEarly && gap > 4*time.Second || !c.isEarly && (gap < 19*time.Second || gap > time.Minute) {
 				t.Errorf("%s: the successor has come after %v", name, gap)
+			}
+		})
+	}
+}
+
+func TestItemsEndWithTheirProcessOnlyWithProof(t *testing.T) {
+	t.Parallel()
+	const count = 200
+	items := make([]string, count)
+	for i := range items {
+		items[i] = strconv.Itoa(i)
+	}
+	var starts atomic.Int64
+	spread := func(ctx context.Context, c client.Client, fn func(context.Context, int64) error) {
+		_ = group.Spread(ctx, c, "g", items, func(ctx context.Context, item string, token int64) error {
+			if starts.Add(1); item == "0" {
+				return fn(ctx, token)
+			}
+			<-ctx.Done()
+			return nil
+		}, group.WithSticky(5*time.Second), group.OnError(func(string, error) {}))
+	}
+	for _, hasProof := range []bool{true, false} {
+		withLeader(t, 3, spread, func(e electorate, victim *testcluster.Instance) {
+			starts.Store(0)
+			if hasProof {
+				e.restartInPlace(victim)
+			} else {
+				e.forget(victim)
+				e.CutPower(victim)
+				e.enter(e.Restart(victim))
+			}
+			time.Sleep(4 * time.Second)
+			if n := starts.Load(); hasProof && (n < count/3 || n > count/3+1) || !hasProof && n != 0 {
+				t.Errorf("with proof=%v, %d of %d items have started again", hasProof, n, count)
 			}
 		})
 	}

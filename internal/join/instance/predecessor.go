@@ -5,17 +5,23 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/input"
+	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/pb"
 )
+
+// releasesAtOnce lets the releases of many items share their commits.
+const releasesAtOnce = 64
 
 // A Life proves the end of one process to the next one in its place, unless it was erased.
 // Its methods are not called concurrently, and do nothing after the first Erase or Close.
 type Life interface {
-	// ID is random. client.Lead puts it into its ClientID.
+	// ID is random. client.Lead and package group put it into their ClientIDs.
 	ID() string
 	// Erase takes the proof away.
 	Erase() error
@@ -31,7 +37,7 @@ func (in *Instance) leaderTerms() callctx.LeaderTerms {
 	return terms
 }
 
-// endLives erases this instance's life, also after a failure, because its process may go on, and with it a leader's work.
+// endLives erases this instance's life, also after a failure, because its process may go on, and with it the work of a leader or an item.
 func (in *Instance) endLives() (err error) {
 	if in.cfg.Life != nil {
 		err = in.cfg.Life.Erase()
@@ -42,7 +48,7 @@ func (in *Instance) endLives() (err error) {
 	return err
 }
 
-// succeedPredecessors releases, in the background, what the ended processes still lead.
+// succeedPredecessors releases, in the background, what the ended processes still hold as leaders, or in groups.
 func (in *Instance) succeedPredecessors() {
 	for _, ended := range in.cfg.Predecessors {
 		s := succession{in: in, locks: in.Client(), life: ended.ID()}
@@ -57,14 +63,18 @@ func (in *Instance) succeedPredecessors() {
 	}
 }
 
-// succession releases the leads of one ended process, by ordinary calls.
+// succession releases those locks of one ended process, by ordinary calls.
 type succession struct {
 	in    *Instance
 	locks client.Client
 	life  string
 
 	isListed bool
-	open     []string // the locks that the process holds or waits for
+	// These are the locks that the process holds or waits for.
+	roles []string // as a leader, or as an instance of a group
+	items []string
+
+	releasedItems atomic.Int64
 }
 
 // run reports whether nothing is left. A waiter of the process may be granted next, so it lasts while one is queued.
@@ -72,9 +82,13 @@ func (s *succession) run(ctx context.Context) (done bool) {
 	for {
 		if k := s.in.currentState(); s.in.knowsLeader(&k) {
 			s.isListed = s.isListed || s.list(ctx) == nil
-			s.open = slices.DeleteFunc(s.open, func(lock string) bool { return s.release(ctx, lock) })
+			s.roles = s.releaseAll(ctx, s.roles) // first, or a group would deal the free items to the dead instance
+			s.items = s.releaseAll(ctx, s.items)
+			if n := s.releasedItems.Swap(0); n > 0 {
+				s.in.log.Info("released the items of a process that has ended", "items", n)
+			}
 		}
-		if s.isListed && len(s.open) == 0 {
+		if s.isListed && len(s.roles)+len(s.items) == 0 {
 			return true
 		}
 		if s.in.life.Pause(ctx, s.in.interval) != nil {
@@ -84,17 +98,42 @@ func (s *succession) run(ctx context.Context) (done bool) {
 }
 
 func (s *succession) list(ctx context.Context) error {
-	filter := &client.LockFilter{OnlyHeld: true, MetadataFilter: map[string]string{input.LeadKey: "true"}}
-	found, err := s.locks.GetLocks(ctx, &client.GetLocksRequest{Filter: filter, IncludeWaiters: true})
-	if err != nil {
-		return err
-	}
-	for _, lock := range found.Locks {
-		if s.holds(lock) || s.waitsFor(lock) {
-			s.open = append(s.open, lock.LockID)
+	leads := &client.LockFilter{OnlyHeld: true, MetadataFilter: map[string]string{input.LeadKey: "true"}}
+	s.roles, s.items = nil, nil
+	for _, filter := range []*client.LockFilter{leads, grouprecord.Filter("*")} {
+		found, err := s.locks.GetLocks(ctx, &client.GetLocksRequest{Filter: filter, IncludeWaiters: true})
+		if err != nil {
+			return err
+		}
+		for _, lock := range found.Locks {
+			switch {
+			case !s.holds(lock) && !s.waitsFor(lock):
+			case grouprecord.IsItemLock(lock.LockID):
+				s.items = append(s.items, lock.LockID)
+			default:
+				s.roles = append(s.roles, lock.LockID)
+			}
 		}
 	}
 	return nil
+}
+
+// releaseAll returns the locks that are left.
+func (s *succession) releaseAll(ctx context.Context, locks []string) (left []string) {
+	for batch := range slices.Chunk(locks, releasesAtOnce) {
+		var calls sync.WaitGroup
+		var done [releasesAtOnce]bool
+		for i, lock := range batch {
+			calls.Go(func() { done[i] = s.release(ctx, lock) })
+		}
+		calls.Wait()
+		for i, lock := range batch {
+			if !done[i] {
+				left = append(left, lock)
+			}
+		}
+	}
+	return left
 }
 
 // release reports whether the process neither holds the lock nor waits for it.
@@ -107,11 +146,23 @@ func (s *succession) release(ctx context.Context, name string) (done bool) {
 		if _, err := s.locks.Release(ctx, &client.ReleaseRequest{LockID: name, ClientID: lock.OwnerID, Version: lock.Version}); err != nil {
 			return false
 		}
-		s.in.log.Info("released the lock of a leader whose process has ended", "lock", name, "holder", lock.OwnerID, "token", lock.Version)
-		loss := &pb.Loss{ReleasedLockId: name, Holder: lock.OwnerID, Token: lock.Version}
-		_ = s.in.Backend().Report(ctx, &pb.ReportRequest{Losses: []*pb.Loss{loss}}) // the history is best effort
+		s.tell(ctx, lock)
 	}
 	return !s.waitsFor(lock)
+}
+
+// tell only counts the release of an item, because thousands would flood the log.
+func (s *succession) tell(ctx context.Context, lock *client.LockInfo) {
+	switch {
+	case grouprecord.IsItemLock(lock.LockID):
+		s.releasedItems.Add(1)
+	case grouprecord.IsRecord(lock):
+		s.in.log.Info("removed an instance whose process has ended from its group", "group", grouprecord.GroupOf(lock.LockID), "id", grouprecord.IDOf(lock))
+	default:
+		s.in.log.Info("released the lock of a leader whose process has ended", "lock", lock.LockID, "holder", lock.OwnerID, "token", lock.Version)
+		loss := &pb.Loss{ReleasedLockId: lock.LockID, Holder: lock.OwnerID, Token: lock.Version}
+		_ = s.in.Backend().Report(ctx, &pb.ReportRequest{Losses: []*pb.Loss{loss}}) // the history is best effort
+	}
 }
 
 func (s *succession) holds(lock *client.LockInfo) bool { return strings.Contains(lock.OwnerID, s.life) }

@@ -36,6 +36,8 @@ type situation struct {
 	place    Placement  // unless self is sticky
 	previous lastOwners // if self is sticky
 	change   listChange
+	drift    drift // if self is sticky
+	sawCrash bool  // self has seen an instance leave while it was young
 }
 
 // claimsOf decides for one instance. It is pure. Peers in the same situation together claim each

@@ -88,6 +88,7 @@
 //
 // To change the list of items, send the complete new list to WithItems on each instance. While the lists
 // differ, each item runs on an instance that lists it, after 15 s at the latest, and the load may be uneven.
+// [WithItems] says how a list that keeps changing is balanced.
 //
 // # Watching a group
 //

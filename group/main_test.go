@@ -40,7 +40,11 @@ func inCluster(t *testing.T, test func(*fixture)) {
 }
 
 func newFixture(tb testing.TB, opts ...testcluster.Option) *fixture {
-	return &fixture{TB: tb, Cluster: testcluster.New(tb, 3, opts...), owners: map[string]string{}, tokens: map[string]int64{}}
+	return fixtureOn(tb, testcluster.New(tb, 3, opts...))
+}
+
+func fixtureOn(tb testing.TB, cluster *testcluster.Cluster) *fixture {
+	return &fixture{TB: tb, Cluster: cluster, owners: map[string]string{}, tokens: map[string]int64{}}
 }
 
 // background runs a call that should end only with its context.

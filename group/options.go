@@ -83,7 +83,8 @@ func WithPlacement(place Placement) Option {
 // least loaded instance immediately. A running item moves only to balance the load, and only to an
 // instance that has been in the group for at least delay. In a steady state, loads differ by at
 // most one item. At a cold start, the group first waits for instances to join, for 3 s or delay,
-// whichever is shorter.
+// whichever is shorter. And while no instance has been up for delay, a later one gets its share at
+// once, unless an instance has already left.
 //
 // Choose a delay, such as a minute, that exceeds both the overlap of an old instance and its
 // replacement in a rollout, and the lifetime of a process in a crash loop. These rules also apply:
@@ -115,6 +116,11 @@ func WithCapacity(n int) Option { return func(p *participant) { p.capacity = &n 
 // 15 s at most, an instance with the new list takes unowned items only up to twice its even share. So
 // some new items may wait until half of the instances have the list. With [WithSticky], no running
 // item moves meanwhile, and an item that one instance has removed does not start on the others.
+//
+// Lists that keep changing may never be equal. When they have differed for a minute, WithSticky balances
+// only the items that have run for 90 s. It evens those out within two minutes after an instance has
+// left, or has been up for the delay. At other times, it moves them only if two loads differ by about
+// twice the square root of the lower one, plus two.
 //
 // If the lists differ for an hour, an instance logs that two groups seem to share one name.
 func WithItems(lists <-chan []string) Option { return func(p *participant) { p.lists = lists } }

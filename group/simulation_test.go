@@ -30,8 +30,30 @@ func TestSimulation(t *testing.T) {
 		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) { simulate(t, seed) })
+			synctest.Test(t, func(t *testing.T) { simulateColdStart(t, seed) })
+			synctest.Test(t, func(t *testing.T) {
+				simulateChangingList(fixtureOn(t, testcluster.New(t, 1, testcluster.WithSeed(seed))), rand.New(rand.NewPCG(seed, 0)))
+			})
 		})
 	}
+}
+
+// simulateColdStart starts a service as embed.Run does: its replicas call Spread before they have a cluster.
+func simulateColdStart(t *testing.T, seed uint64) {
+	d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{Seed: seed, Arbiter: true, WithoutJoin: true})
+	d.Arbiter().Delay(2 * time.Millisecond)
+	dice, f := rand.New(rand.NewPCG(seed, 0)), fixtureOn(t, nil)
+	ids, apart := numbered("i", 2+dice.IntN(3)), 300*time.Millisecond<<dice.IntN(6)
+	for _, id := range ids {
+		items, lists := sixty[:24], make(chan []string, 1)
+		if seed%2 == 0 {
+			lists <- items
+			items = nil
+		}
+		defer f.spread(d.Start("").Client(), id, items, WithSticky(time.Minute), WithItems(lists), OnError(func(string, error) {}))()
+		time.Sleep(apart)
+	}
+	f.even(20*time.Second, 24, ids...)
 }
 
 const leadership = "(leader)"

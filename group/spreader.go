@@ -38,6 +38,7 @@ type spreader struct {
 	view     view
 	previous lastOwners
 	change   listChange
+	drift    drift
 	conflict listConflict
 	claims   map[string]claim
 	runs     map[string]*run
@@ -47,6 +48,7 @@ type spreader struct {
 	joined    time.Time // when a sticky instance first saw itself in the group
 	cold      bool      // it waits for the others
 	coldTimer clock.Timer
+	sawCrash  bool // an instance has left while it was young
 }
 
 // watch delivers views. It passes on none during an outage, so nothing moves.
@@ -60,10 +62,14 @@ func newSpreader(p *participant, items []string, work func(context.Context, stri
 	s := &spreader{
 		participant: p, work: work, updates: make(chan grouprecord.Holder, 1), ended: make(chan *run, 64),
 		items: items, listed: p.self, previous: lastOwners{}, runs: map[string]*run{}, health: health{failures: map[string]failure{}},
+		drift: drift{running: map[string]presence{}},
 	}
 	s.listed.List, s.listed.Items, s.listed.Health = hashOfList(items), len(items), grouprecord.Healthy
 	if p.sticky != nil {
 		s.listed.Sticky, s.cold = grouprecord.Young, true
+		if *p.sticky == 0 {
+			s.listed.Sticky = grouprecord.Steady
+		}
 	}
 	if p.capacity != nil {
 		s.listed.Capacity = min(*p.capacity, 2*MaxItems) // a whole list may start while another stops
@@ -138,6 +144,11 @@ func (s *spreader) setView(v view) {
 	s.log.compare(s.view, v, now)
 	if s.sticky != nil {
 		s.previous.update(s.view, v, now)
+		s.drift.update(v, now)
+		s.sawCrash = s.sawCrash || slices.ContainsFunc(s.view.instances, func(h grouprecord.Holder) bool {
+			_, stays := v.instance(h.ID)
+			return h.Sticky == grouprecord.Young && !stays
+		})
 		if _, announced := v.instance(s.self.ID); announced && s.joined.IsZero() {
 			s.joined = now
 			s.coldTimer.Reset(min(coldWait, *s.sticky))
@@ -161,7 +172,8 @@ func (s *spreader) setItems(items []string) {
 		return
 	}
 	s.change.begin(s.listed.List, s.clock.Now())
-	if len(s.items) == 0 && len(s.view.owners) == 0 && s.listed.Sticky == grouprecord.Young { // the cold start is only now
+	s.drift.noteChange(s.clock.Now())
+	if len(s.items) == 0 && len(s.view.owners) == 0 && s.listed.Sticky == grouprecord.Young && !s.joined.IsZero() { // the cold start is only now
 		s.cold = true
 		s.coldTimer.Reset(min(coldWait, *s.sticky))
 	}
@@ -240,7 +252,8 @@ func (s *spreader) review() {
 		replace(s.updates, s.listed)
 	}
 	forgot := s.previous.expire(now)
-	if s.change.expire(now) || forgot || troubled {
+	drifted := s.sticky != nil && s.drift.review(s.situation(), now)
+	if s.change.expire(now) || forgot || drifted || troubled {
 		s.plan()
 	}
 	if other, warn := s.conflict.update(s.view, s.listed.List, now); warn {
@@ -253,7 +266,7 @@ func (s *spreader) review() {
 }
 
 func (s *spreader) situation() situation {
-	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous, s.change}
+	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous, s.change, s.drift, s.sawCrash}
 }
 
 // plan follows any change of the situation.

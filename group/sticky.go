@@ -19,6 +19,8 @@ type stickyPlan struct {
 	peers  []*node
 	byID   map[string]*node
 	claims map[string]claim // has an entry for each item that this instance holds or gets
+
+	isNew bool // all instances are young, and none is known to be in a crash loop
 }
 
 // node is an instance with the items that it has in a plan.
@@ -45,10 +47,13 @@ func stickyClaims(s situation) map[string]claim {
 	unsure := p.deal(dropped, quotas(len(dropped), p.nodes, twiceTheShare(len(s.items), p.healthy())), take)
 	unsure = append(unsure, p.deal(free, quotas(len(free), p.nodes, 0), take)...)
 	p.placeFailing(failing)
-	if !s.change.isUnderWay() {
+	if !s.change.isUnderWay() && !s.drift.restless && s.drift.lasting == nil {
 		p.evenOut(len(failing))
 	}
 	p.deal(unsure, quotas(len(unsure), p.peers, 0), standIn)
+	if s.drift.lasting != nil && s.drift.strict {
+		p.evenOutLasting()
+	}
 	return p.claims
 }
 
@@ -65,8 +70,15 @@ func newStickyPlan(s situation) *stickyPlan {
 		return cmp.Or(cmp.Compare(penalty(a.isSteady()), penalty(b.isSteady())), cmp.Compare(mix(seed^hash(a.ID)), mix(seed^hash(b.ID))))
 	})
 	p.peers = filter(p.nodes, func(n *node) bool { return n.peer })
+	p.isNew = !s.sawCrash && !slices.ContainsFunc(s.instances, func(h grouprecord.Holder) bool {
+		return h.List != "" && h.Sticky != grouprecord.Young
+	})
 	return p
 }
+
+// receives reports whether running items may move to a node. In a new group, no instance has
+// proved more than another, and the first one would otherwise keep all items for the whole delay.
+func (p *stickyPlan) receives(n *node) bool { return n.isHealthy() && (n.isSteady() || p.isNew) }
 
 func (p *stickyPlan) healthy() int { return len(filter(p.nodes, (*node).isHealthy)) }
 
@@ -187,30 +199,13 @@ func (p *stickyPlan) placeFailing(items []string) {
 	}
 }
 
-// evenOut moves running items from the most to the least loaded peers. Failing items count for
-// the least loaded ones, wherever they are at the moment. So their attempts move nothing else.
+// evenOut moves running items from the most to the least loaded peers.
 func (p *stickyPlan) evenOut(failing int) {
-	receivers := filter(p.peers, func(n *node) bool { return n.isHealthy() && n.isSteady() })
-	for range failing {
-		if n := leastLoaded(receivers, 0); n != nil {
-			n.load++
-		}
-	}
-	most := math.MaxInt
-	if healthy := p.healthy(); healthy > len(receivers) {
-		most = max(1, len(p.items)/healthy) // more would move again when the others get their share
-	}
 	quota, surplus := map[*node]int{}, map[*node]int{}
-	for {
-		from, to := p.mostLoaded(surplus), leastLoaded(receivers, 0)
-		if from == nil || to == nil || from.load-to.load < 2 || to.load >= most {
-			break
-		}
-		from.load--
+	p.trade(p.peers, failing, p.mostToReceive(len(p.items), p.peers), func(from, to *node) {
 		surplus[from]++
-		to.add()
 		quota[to]++
-	}
+	})
 	var moving []string
 	for _, n := range p.peers {
 		moving = append(moving, p.release(n, surplus[n])...)
@@ -218,9 +213,39 @@ func (p *stickyPlan) evenOut(failing int) {
 	p.deal(moving, quota, own)
 }
 
-// mostLoaded returns nil if no peer has an item left to give.
-func (p *stickyPlan) mostLoaded(given map[*node]int) (best *node) {
-	for _, n := range p.peers {
+// mostToReceive is the even share if some healthy node cannot take part yet. More would move again when it does.
+func (p *stickyPlan) mostToReceive(items int, trading []*node) int {
+	if healthy := p.healthy(); healthy > len(filter(trading, p.receives)) {
+		return max(1, items/healthy)
+	}
+	return math.MaxInt
+}
+
+// trade evens out the loads of nodes, and calls move for each item that this takes. Failing items count
+// for the least loaded ones, wherever they are at the moment. So their attempts move nothing else.
+func (p *stickyPlan) trade(nodes []*node, failing, most int, move func(from, to *node)) {
+	receivers := filter(nodes, p.receives)
+	for range failing {
+		if n := leastLoaded(receivers, 0); n != nil {
+			n.load++
+		}
+	}
+	given := map[*node]int{}
+	for {
+		from, to := mostLoaded(nodes, given), leastLoaded(receivers, 0)
+		if from == nil || to == nil || from.load-to.load < 2 || to.load >= most {
+			return
+		}
+		from.load--
+		given[from]++
+		to.add()
+		move(from, to)
+	}
+}
+
+// mostLoaded returns nil if no node has an item left to give.
+func mostLoaded(nodes []*node, given map[*node]int) (best *node) {
+	for _, n := range nodes {
 		if (best == nil || n.load >= best.load) && given[n] < len(n.movable) {
 			best = n
 		}

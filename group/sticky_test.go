@@ -148,6 +148,46 @@ func TestCrashLoopTakesNothing(t *testing.T) {
 	})
 }
 
+func TestNewGroupSharesAtOnceUntilAnInstanceEndsYoung(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		slow := WithSticky(time.Minute)
+		f.spread(f.Client(), "a", sixty, slow)
+		f.even(2*coldWait, 60, "a")
+		stop := f.spread(f.Client(), "b", sixty, slow)
+		f.even(time.Second, 60, "a", "b")
+		stop()
+		time.Sleep(time.Second)
+		f.even(0, 60, "a")
+		if n := f.startsDuring(func() { f.spread(f.Client(), "c", sixty, slow); time.Sleep(30 * time.Second) }); n != 0 {
+			f.Errorf("%d items have moved to what may be a crash loop", n)
+		}
+		f.even(time.Minute, 60, "a", "c")
+	})
+}
+
+// unready is a client that gets no lock before a certain time.
+type unready struct {
+	client.RaftLockClient
+	until time.Time
+}
+
+func (c unready) Acquire(ctx context.Context, req *client.AcquireRequest) (*client.AcquireResult, error) {
+	time.Sleep(time.Until(c.until))
+	return c.RaftLockClient.Acquire(ctx, req)
+}
+
+func TestFirstListFromAChannelWaitsForTheCluster(t *testing.T) {
+	inCluster(t, func(f *fixture) {
+		for i, id := range []string{"0", "1"} {
+			lists := make(chan []string, 1)
+			lists <- sixty
+			f.spread(unready{f.Client(), time.Now().Add(coldWait + time.Duration(i+1)*time.Second)}, id, nil, sticky, WithItems(lists))
+		}
+		f.even(stickyDelay, 60, "0", "1")
+		f.wantPeak(30)
+	})
+}
+
 func TestQuickRollbackKeepsTheLoadSpread(t *testing.T) {
 	inCluster(t, func(f *fixture) {
 		var stops []func()

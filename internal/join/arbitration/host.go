@@ -49,6 +49,7 @@ type Self struct {
 	Stored
 	ID, Cluster                                                   uint64
 	Generation                                                    int64
+	Location                                                      string // of the arbiter with which it has got that generation
 	Name, Address, OtherAddress                                   string
 	Seat                                                          *Seat
 	View                                                          protocol.View

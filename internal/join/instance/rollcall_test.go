@@ -86,3 +86,43 @@ func TestRollCallInACopyLeadsNobodyToProduction(t *testing.T) {
 		}
 	})
 }
+
+// atLocation is a database with a name of its own on that server.
+type atLocation struct {
+	onOneServer
+	name string
+}
+
+func (d atLocation) Describe() arbiter.Description { return arbiter.Description{Location: d.name} }
+
+// Staging begins with copies of the database and of most disks, and production has moved since. If staging went on
+// in production's generation, the next copy of the database alone would lead it to that record's writer.
+func TestCopiedVotersBeginAGenerationOfTheirOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		production, staging := s.environment(), s.environment()
+		production.withoutJoin, staging.withoutJoin = true, true
+		production.store, staging.store = atLocation{onOneServer{production.database}, "production"}, atLocation{onOneServer{staging.database}, "staging"}
+		old := production.start("old1", "old2", "old3")
+		s.token(old[0], 20*time.Second)
+		time.Sleep(5 * time.Second)
+		production.kill(old...)
+		staging.refreshFrom(production)
+		q := []*Instance{staging.move(old[0], "s1"), staging.move(old[1], "s2")}
+		s.token(q[0], time.Minute)
+		s.token(q[1], 10*time.Second)
+		time.Sleep(5 * time.Second)
+		staging.kill(q...)
+
+		later := mandate.Peek(production.database.dump())
+		later.Writer, later.Sequence = "p1:1", later.Sequence+1000
+		dump, err := later.Seal(nil)
+		s.check(err)
+		staging.restore(dump)
+		var crossings atomic.Int64
+		staging.move(q[0], "s3", func(c *Config) { c.Transport = borderGuard{c.Transport, "p", &crossings} })
+		if time.Sleep(10 * time.Second); crossings.Load() > 0 {
+			t.Errorf("staging has dialled production %d times", crossings.Load())
+		}
+	})
+}

@@ -57,9 +57,10 @@ func (c RollCall) with(m Caller) RollCall {
 // While anybody renews the record, its writer is the way to the cluster. Copies of the voters' disks that cannot
 // reach it must not find each other instead. And members of a record that is not intact could not renew it. That is
 // so for a copy on another server, which must begin a generation of its own even if the disks were copied with it.
+// A copy on the same server must do so, too, or the next dump would lead it to production. Only its location shows it.
 func (m *Machine) answerRollCall(s *Situation, a *Answer, step Step) Step {
 	r, own := a.Record, Caller{s.Process, s.Address}
-	mayGoOn := s.Seat != 0 && m.isIntact(s, a) && r.Generation == s.Generation && r.Closed.Node == 0
+	mayGoOn := s.Seat != 0 && !s.HasOtherStore && m.isIntact(s, a) && r.Generation == s.Generation && r.Closed.Node == 0
 	isSilent := m.watch.Unchanged >= missedRenewals*s.renewalInterval()
 	if mayGoOn && isSilent && !slices.Contains(r.RollCall.members(), own) {
 		step.note(r).RollCall = r.RollCall.with(own)

@@ -49,6 +49,7 @@ func TestOnlyAMemberOfASilentIntactRecordAnswersTheRollCall(t *testing.T) {
 		"a voter":            {func(*process) {}, 1},
 		"no log":             {func(p *process) { p.situation.Seat, p.member = 0, Member{} }, 0},
 		"another generation": {func(p *process) { p.situation.Generation, p.member.Generation = 100, 100 }, 0},
+		"another database":   {func(p *process) { p.situation.HasOtherStore = true }, 0},
 		"another primary":    {func(p *process) { p.primary = "b" }, 0},
 	} {
 		p := newProcess(recordOf(200, 9), 0).becomeVoter()

@@ -219,6 +219,8 @@
 //     A default directory has it only with `discard`, so no build resumes that seat.
 //   - `former_generation`, in state.json: The generation of a log that a removed member still keeps. A reader that
 //     drops it takes that log for a backup. See internal/join/instance/testdata/former-generation.json.
+//   - `arbiter_location`, in state.json: The store's location when the seat last got its generation. A member answers
+//     a roll call only there. See internal/join/instance/testdata/arbiter-location.json.
 //   - `confirmed`, in state.json: The newest generation that the instance knows to be of its own environment,
 //     and not of a copy.
 //

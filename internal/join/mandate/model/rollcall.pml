@@ -13,7 +13,8 @@
  *   - no two members meet beside a leader that renews their record,
  *   - without such a leader, the members of each environment have met when nothing more happens.
  *
- * -DWITHOUT=NAME takes a rule out. The model leaves out a leader that misses three renewals, and the list's limit. */
+ * -DWITHOUT=NAME takes a rule out. The model leaves out a leader that misses three renewals, and the list's limit.
+ * It also lets staging's members answer, as they do only if neither the primary nor the location gives the copy away. */
 
 #define BEHIND 1    /* A member contacts only those behind its own entry. */
 #define OWN_ENTRY 2 /* It contacts nobody if the list lacks its own entry. */

@@ -10,6 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// jobControl is what the supervisor knows of the terminal, and of the command's stops. It holds in any phase.
+type jobControl struct {
+	tty    *terminal
+	handed bool // the command is to have the terminal when we have it
+	queued bool // the command is stopped because it wants the terminal, and we cannot stop with it
+	asked  bool // we have got a SIGTSTP, and no SIGCONT since
+	undone bool // we have continued the command because we could not stop with it
+	looks  int  // for how many more ticks a SIGSTOP may be the late answer to a stop that we have ended
+
+	hadTerminal          bool // the command had it when a signal ended it, and we have taken it back
+	ticksWithoutTerminal int  // since it has hung up
+}
+
 // stopped takes note that the command was stopped, by ^Z say. The shell that
 // started us sees only us, so we stop too; when it continues us, SIGCONT comes.
 func (s *supervisor) stopped(by unix.Signal) {
@@ -17,11 +30,11 @@ func (s *supervisor) stopped(by unix.Signal) {
 	by = s.cause(by, foreground)
 	forTerminal := by == unix.SIGTTIN || by == unix.SIGTTOU
 	if foreground == 0 {
-		s.queued = forTerminal && !s.stopping // the terminal is gone, and it learns that when it asks again
+		s.queued = forTerminal && s.phase < stopping // the terminal is gone, and it learns that when it asks again
 		return
 	}
 	mine := foreground == s.tty.own || foreground == s.child.pid
-	if s.stopping {
+	if s.phase >= stopping {
 		s.serveCleanup(mine && forTerminal)
 		return
 	}

@@ -7,9 +7,6 @@ import (
 	"time"
 )
 
-// lingering reports whether the command has exited, and the processes that it left may still finish.
-func (s *supervisor) lingering() bool { return s.lingerEnd != 0 && !s.stopping }
-
 // linger handles the processes that outlive the command. After a normal exit they get Spec.Linger.
 // After a crash they are terminated at once.
 func (s *supervisor) linger() {
@@ -17,14 +14,15 @@ func (s *supervisor) linger() {
 		s.begin(ByItself)
 		return
 	}
-	if s.lingerEnd == 0 && !s.signalled {
+	if s.lingerEnd == 0 && !s.shutdown.wasAsked() {
 		s.lingerEnd = Now().Add(s.lingerTime())
+		s.enter(lingering)
 		if s.Linger > 0 {
 			s.takeKeys()
 		}
 	}
-	if s.signalled || Now() >= s.lingerEnd {
-		s.cutShort = s.describe(s.left)
+	if s.shutdown.wasAsked() || Now() >= s.lingerEnd {
+		s.result.CutShort = s.describe(s.left)
 		s.begin(ByItself)
 	}
 }
@@ -46,11 +44,10 @@ func (s Spec) lingerTime() time.Duration {
 	return min(s.Linger, max(left-s.Grace-s.Guard, left/2))
 }
 
-// stopLingering notes a signal that asks the command to terminate.
-func (s *supervisor) stopLingering() {
-	s.signalled = true
-	if s.lingering() {
-		s.cutShort = s.describe(s.left)
+// noteCutShort names the processes that were still free to finish.
+func (s *supervisor) noteCutShort() {
+	if s.phase == lingering {
+		s.result.CutShort = s.describe(s.left)
 	}
 }
 

@@ -206,7 +206,7 @@ func (s *supervisor) dismissWatchdog() (ending bool) {
 	}
 	defer s.forgetWatchdog()
 	last := s.dog.dismiss()
-	s.broadcast = slices.Contains(last, saidBroadcast)
+	s.result.Broadcast = slices.Contains(last, saidBroadcast)
 	return slices.Contains(last, saidDue) || s.due
 }
 

@@ -37,6 +37,9 @@ func (s Spec) dueAt(end Instant) Instant { return end.Add(-s.Guard - s.Grace) }
 // supervisor is the state of Run, which one goroutine has.
 type supervisor struct {
 	Spec
+	jobControl
+	phase   phase
+	result  Result // as far as it is known; finish adds the rest
 	end     Instant
 	family  family
 	session int // of this process
@@ -44,43 +47,23 @@ type supervisor struct {
 	last    lastSignal
 	dog     *watchdog
 	said    <-chan string // dog's, nil when that is gone
+	due     bool          // the watchdog may have sent SIGTERM, or keepTime SIGKILL
 	child   *child
-	tty     *terminal
-	handed  bool // the command is to have the terminal when we have it
-	queued  bool // the command is stopped because it wants the terminal, and we cannot stop with it
-	asked   bool // we have got a SIGTSTP, and no SIGCONT since
-	undone  bool // we have continued the command because we could not stop with it
-	looks   int  // for how many more ticks a SIGSTOP may be the late answer to a stop that we have ended
-
-	hadTerminal          bool // the command had it when a signal ended it, and we have taken it back
-	ticksWithoutTerminal int  // since it has hung up
+	events  <-chan unix.Signal // child's, nil before its start and after its end
 
 	// These are set only if the gate's answer is late, or the child has stopped before it came.
 	opened    <-chan error
 	stoppedBy unix.Signal
 
-	interrupted bool // see Result
-	broadcast   bool // likewise
-
-	signalled bool      // we have passed on a signal that asks the command to terminate
 	lingerEnd Instant   // zero until the command has exited and left processes running
 	left      []process // those that were seen last; see look
-	cutShort  string    // see Result
 	shutdown  shutdown
 	sighups   sighups
-	insisted  bool      // a second signal has come during the shutdown
 	survivors []process // see noteSurvivors
 
-	events     <-chan unix.Signal // child's, nil when that has ended
-	ended      bool               // it has; events is nil before its start, too
-	due        bool               // the watchdog may have sent SIGTERM, or keepTime SIGKILL
-	stopping   bool               // SIGKILL is planned
-	terminated bool               // begin has sent SIGTERM to all
-	reason     Reason
-	killAt     Instant
-	killer     *time.Timer // kills the group at killAt; nil if none is set
-	killed     bool        // look has sent SIGKILL
-	over       bool
+	reason Reason
+	killAt Instant     // zero until SIGKILL is planned
+	killer *time.Timer // kills the group at killAt; nil if none is set
 }
 
 func (s *supervisor) run() (Result, error) {
@@ -106,7 +89,7 @@ func (s *supervisor) attend() {
 	if s.tty != nil {
 		ticks = time.Tick(terminalPace)
 	}
-	for !s.over {
+	for s.phase != over {
 		if err := s.alarm.set(s.next()); err != nil {
 			s.begin(Unwatched)
 		}
@@ -134,7 +117,8 @@ func (s *supervisor) attend() {
 				s.keepTime(func() { s.stopped(sig) })
 			} else {
 				s.takeAllSignals() // they are not late: the command may have got its own copy, and caught it
-				s.events, s.ended, s.sighups.commandEnd = nil, true, Now()
+				s.events, s.sighups.commandEnd = nil, Now()
+				s.enter(exited)
 			}
 		case word, ok := <-s.said:
 			s.heard(word, ok)
@@ -149,16 +133,16 @@ func (s *supervisor) attend() {
 // next is when there will be something to do.
 func (s *supervisor) next() Instant {
 	switch {
-	case s.ended && s.shutdown.signal != 0 && !s.stopping: // no signal tells of the end of a grandchild
-		return min(s.termAt(s.end), Now().Add(5*pace))
-	case s.lingering(): // no signal tells of a process that becomes a daemon
-		return min(s.termAt(s.end), s.lingerEnd, Now().Add(10*pace))
-	case !s.stopping:
-		return s.termAt(s.end)
-	case !s.killed:
+	case s.phase >= killed:
+		return Now().Add(pace)
+	case s.phase >= stopping:
 		return min(s.killAt, Now().Add(5*pace))
+	case s.phase >= exited && s.shutdown.signal != 0: // no signal tells of the end of a grandchild
+		return min(s.termAt(s.end), Now().Add(5*pace))
+	case s.phase == lingering: // no signal tells of a process that becomes a daemon
+		return min(s.termAt(s.end), s.lingerEnd, Now().Add(10*pace))
 	}
-	return Now().Add(pace)
+	return s.termAt(s.end)
 }
 
 // finish reaps the command, and takes the terminal back.
@@ -169,11 +153,11 @@ func (s *supervisor) finish() (Result, error) {
 	}
 	s.stopKiller()
 	state, err := s.child.reap()
-	killed := err == nil && !state.Exited()
+	bySignal := err == nil && !state.Exited()
 	had := s.hadTerminal || s.tty.foreground() == s.child.pid
-	s.leaveTerminal(killed || s.reason != ByItself)
-	return Result{
-		State: state, Reason: s.reason, HadTerminal: had, Interrupted: s.interrupted, Reloaded: s.sighups.wereReloads(),
-		CutShort: s.cutShort, Killed: s.describeKilled(), Stopped: s.shutdown.forced, Broadcast: s.broadcast,
-	}, cmp.Or(refused, err)
+	s.leaveTerminal(bySignal || s.reason != ByItself)
+	r := s.result
+	r.State, r.Reason, r.HadTerminal = state, s.reason, had
+	r.Reloaded, r.Killed, r.Stopped = s.sighups.wereReloads(), s.describeKilled(), s.shutdown.forced
+	return r, cmp.Or(refused, err)
 }

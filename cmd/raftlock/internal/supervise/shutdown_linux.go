@@ -31,9 +31,14 @@ type shutdown struct {
 	toldAt Instant     // when the rest was told to stop; zero before that
 	said   bool        // the user knows what is waited for
 
+	insisted bool // a second signal has come since
+
 	timedOutAt Instant     // when the group got the SIGTERM of timeout; zero if it has not
 	told       map[int]int // the start time of each process that tellOrphans has told, by pid; nil if that is not in use
 }
+
+// wasAsked reports whether such a signal has ever come, even if it turned out to be a reload.
+func (d shutdown) wasAsked() bool { return d.at != 0 }
 
 // sighups is what tells a reload from a stop, once the command has ended.
 type sighups struct {
@@ -56,7 +61,7 @@ func isKey(sig unix.Signal) bool { return sig == unix.SIGINT || sig == unix.SIGQ
 
 // askToEnd notes such a signal. A second one ends the patience, unless the command is there to answer it.
 func (s *supervisor) askToEnd(sig unix.Signal) {
-	s.stopLingering()
+	s.noteCutShort()
 	if sig == unix.SIGHUP {
 		s.sighups.last, s.sighups.ofTerminal = Now(), s.sighups.ofTerminal || s.hungUp()
 	}
@@ -66,7 +71,7 @@ func (s *supervisor) askToEnd(sig unix.Signal) {
 	case isEcho:
 		d.signal = sig // the rest must get it, too
 	case d.toldAt != 0 || d.forced:
-		s.insisted = true
+		d.insisted = true
 	case d.signal == unix.SIGTERM: // the rest must still get that
 		d.at = Now()
 	default:
@@ -77,7 +82,7 @@ func (s *supervisor) askToEnd(sig unix.Signal) {
 // forceShutdown answers Spec.Stop.
 func (s *supervisor) forceShutdown() {
 	s.Stop = nil
-	if s.stopping {
+	if s.phase >= stopping {
 		return
 	}
 	s.keepTime(func() { s.left = s.family.left() }) // SIGKILL may come before the next look has ended
@@ -113,8 +118,9 @@ func (s *supervisor) awaitRest() {
 		return
 	case d.toldAt == 0 && Now() >= d.at.Add(echoTime): // so a signal that answers what they do next is no echo
 		d.toldAt = Now()
+		s.enter(awaiting)
 		s.tellRest()
-	case d.toldAt != 0 && !d.said && !s.stopping && Now() >= d.toldAt.Add(quietTime):
+	case s.phase == awaiting && !d.said && Now() >= d.toldAt.Add(quietTime):
 		d.said = true
 		if left := s.describe(s.left); s.Waiting != nil {
 			s.keepTime(func() { s.Waiting(left) })
@@ -128,7 +134,7 @@ func (s *supervisor) awaitRest() {
 // tellRest asks the processes that the command has left to stop.
 func (s *supervisor) tellRest() {
 	if s.child.killedBy == 0 {
-		s.cutShort = s.describe(s.left)
+		s.result.CutShort = s.describe(s.left)
 	}
 	s.takeKeys()
 	if !s.Patient {
@@ -236,7 +242,7 @@ func (s *supervisor) firstKill() Instant { return min(s.killAt, s.end.Add(-s.Gua
 
 // describeKilled names the processes that have got SIGKILL.
 func (s *supervisor) describeKilled() string {
-	if !s.stopping || Now() < s.firstKill() || len(s.survivors) == 0 {
+	if s.killAt == 0 || Now() < s.firstKill() || len(s.survivors) == 0 {
 		return ""
 	}
 	return s.describe(s.survivors)

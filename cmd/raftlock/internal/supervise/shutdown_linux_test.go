@@ -63,8 +63,8 @@ func TestWhichSignalsAskForPatience(t *testing.T) {
 			s.askToEnd(e.signal)
 			s.shutdown.at = Now().Add(-e.ago)
 		}
-		if s.shutsDown() != (c.want != 0) || s.shutdown.signal != c.want || s.insisted {
-			t.Errorf("%s: %+v, insisted: %t", name, s.shutdown, s.insisted)
+		if s.shutsDown() != (c.want != 0) || s.shutdown.signal != c.want || s.shutdown.insisted {
+			t.Errorf("%s: %+v, insisted: %t", name, s.shutdown, s.shutdown.insisted)
 		}
 	}
 }

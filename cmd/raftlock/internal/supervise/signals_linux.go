@@ -50,11 +50,11 @@ func (s *supervisor) signal(sig os.Signal) {
 	if asksToEnd(number) {
 		s.askToEnd(number)
 	}
-	restIsAwaited := s.lingering() || s.shutdown.toldAt != 0 && !s.stopping
+	restIsAwaited := s.phase == lingering || s.phase == awaiting
 	switch {
 	case !ok:
 	case number == unix.SIGTSTP && restIsAwaited: // no event would tell of the stop, so nobody would continue them
-	case number == unix.SIGTERM && s.ended && s.shutdown.toldAt == 0 && !s.stopping: // a later look sends it
+	case number == unix.SIGTERM && (s.phase == exited || s.phase == lingering): // a later look sends it
 	case number == unix.SIGTSTP:
 		s.asked = true
 		s.pass(number)
@@ -65,7 +65,7 @@ func (s *supervisor) signal(sig os.Signal) {
 		s.forward(number)
 		s.pass(unix.SIGCONT) // a stopped command would keep the lock for ever
 	default:
-		s.interrupted = s.interrupted || number == unix.SIGINT && s.events == nil
+		s.result.Interrupted = s.result.Interrupted || number == unix.SIGINT && s.events == nil
 		s.forward(number)
 	}
 }
@@ -75,7 +75,7 @@ func (s *supervisor) signal(sig os.Signal) {
 func (s *supervisor) forward(sig unix.Signal) {
 	isHangUp := sig == unix.SIGHUP && s.hungUp()
 	ofTerminal := isKey(sig) || sig == unix.SIGWINCH || isHangUp
-	if ofTerminal || s.ended || s.timesOut(sig) {
+	if ofTerminal || s.commandEnded() || s.timesOut(sig) {
 		s.pass(sig)
 	} else {
 		_ = unix.Kill(s.child.pid, sig) // it is not reaped, so it is there

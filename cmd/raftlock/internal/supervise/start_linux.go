@@ -45,6 +45,7 @@ func (s *supervisor) start() (err error) {
 		return err
 	}
 	s.said, s.events = s.dog.said, s.child.events
+	s.enter(running)
 	return nil
 }
 

@@ -17,11 +17,9 @@ func (s *supervisor) begin(reason Reason) {
 	if s.reason != ByItself {
 		return
 	}
-	if s.lingering() {
-		s.cutShort = s.describe(s.left)
-	}
+	s.noteCutShort()
 	s.stop(reason)
-	s.terminated = true
+	s.enter(terminated)
 	if reason == LockLost { // this process may be stopped before its SIGKILL
 		_ = s.dog.tellWithin(order{KillAt: s.killAt}, 0) // at worst, the watchdog keeps to the last end
 	}
@@ -35,15 +33,14 @@ func (s *supervisor) stop(reason Reason) {
 		s.reason = reason
 	}
 	at := min(Now().Add(s.Grace), s.killBy(s.end))
-	if !s.stopping || at < s.killAt {
+	if s.killAt == 0 || at < s.killAt {
 		s.killAt = at
 		s.stopKiller()
 		s.killer = s.family.signalAt(at, unix.SIGKILL)
 	}
-	if !s.stopping {
-		s.survivors = s.left // there may be no time for another look
+	if s.phase < stopping || s.phase == over { // daemons that were spared must end after all
+		s.phase, s.survivors = stopping, s.left // there may be no time for another look
 	}
-	s.stopping = true
 }
 
 // stopKiller must be called before the command is reaped, which frees the number of its group.
@@ -59,34 +56,37 @@ func (s *supervisor) look() {
 		s.child.reapTraced()
 	}
 	s.takeEnd() // attend picks events at random
-	if !s.stopping && Now() >= s.termAt(s.end) {
+	if s.phase < stopping && Now() >= s.termAt(s.end) {
 		s.begin(OutOfTime)
 	}
 	// The command may have died of the watchdog's SIGTERM. Then the watchdog must stay until the daemons have ended.
 	if s.events == nil && (s.due || Now() >= s.dueAt(s.end)) {
 		s.begin(OutOfTime)
 	}
-	if s.insisted && !s.terminated {
+	if s.shutdown.insisted && s.phase < terminated {
 		s.begin(ByItself)
 	}
-	if s.stopping && Now() >= s.killAt {
+	if s.phase >= stopping && Now() >= s.killAt {
 		s.keepTime(s.family.kill)
-		s.killed = true
+		s.enter(killed)
 	}
 	if s.events != nil {
-		if s.stopping && !s.killed {
+		if s.phase == stopping || s.phase == terminated {
 			s.keepTime(func() { s.left = s.family.left() })
 			s.noteSurvivors()
 		}
 		return
 	}
 	// The command has ended; what it leaves behind must end too.
-	s.keepTime(func() { s.over = s.gone() || s.stopping && staysBlind(s.killAt) })
-	if s.stopping {
+	var gone bool
+	s.keepTime(func() { gone = s.gone() || s.phase >= stopping && staysBlind(s.killAt) })
+	if s.phase >= stopping {
 		s.noteSurvivors()
 	}
 	switch {
-	case s.over || s.terminated || s.reason != ByItself:
+	case gone:
+		s.enter(over)
+	case s.phase >= terminated || s.reason != ByItself:
 	case s.shutsDown():
 		s.awaitRest()
 	default:
@@ -117,6 +117,6 @@ func (s *supervisor) gone() bool {
 // only after a command that has ended undisturbed. Otherwise it may be work that its parent was waiting for.
 func (s *supervisor) spares(p process) bool {
 	isDaemon := p.group != s.family.group && p.session != s.session
-	undisturbed := !s.stopping && !s.signalled && s.events == nil && s.child.killedBy == 0
+	undisturbed := s.phase < stopping && !s.shutdown.wasAsked() && s.events == nil && s.child.killedBy == 0
 	return isDaemon && undisturbed
 }

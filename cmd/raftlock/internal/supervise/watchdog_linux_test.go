@@ -289,7 +289,7 @@ func (u *untilSignal) Write(line []byte) (int, error) {
 func TestSIGKILLThatBecomesDueDuringALookIsNotPutOff(t *testing.T) {
 	t.Parallel()
 	s := byHand(t, nil, nil)
-	s.events, s.stopping = make(chan unix.Signal), true
+	s.events, s.phase = make(chan unix.Signal), stopping
 	dog := &watcher{ending: true, out: io.Discard}
 	dog.take(order{Group: s.family.group, End: Now()})
 	for name, c := range map[string]struct {
@@ -425,7 +425,7 @@ func TestWatchdogStaysForTheDaemonsOfACommandThatItHasEnded(t *testing.T) {
 		late(s)
 		s.look()
 		s.stopKiller()
-		if s.over {
+		if s.phase == over {
 			t.Errorf("%s: the watchdog is dismissed while the daemon runs", name)
 		}
 	}

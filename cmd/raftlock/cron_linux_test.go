@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -84,10 +83,8 @@ func TestCronRecordsNoSuccessAfterASignalToAll(t *testing.T) {
 	t.Parallel()
 	f, file := newFleet(t, 1, nil), filepath.Join(t.TempDir(), "runs")
 	p := f.cron(file, `trap "exit 0" TERM; echo $$ >>"$0"; while :; do sleep 0.1; done`)
-	command, _ := strconv.Atoi(awaitRuns(t, file, 2)[1])
-	for _, pid := range []int{p.Process.Pid, watchdogOf(t, p.Process.Pid), command} {
-		send(t, pid, unix.SIGTERM)
-	}
+	awaitRuns(t, file, 2)
+	sendToEach(unitOf(p.Process.Pid), unix.SIGTERM)
 	if code, out := p.end(), f.ends("job history report", 0, ""); code != 0 || !strings.Contains(out, "KillMode") {
 		t.Errorf("exit code %d: %s\nthe history is\n%s", code, &p.err, out)
 	}

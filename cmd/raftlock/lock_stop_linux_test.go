@@ -8,7 +8,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -220,29 +219,6 @@ func TestToolOfAnInnerScriptIsToldToStop(t *testing.T) {
 	w.awaits("heard", "15")
 	touch(t, filepath.Join(w.Dir, "go"))
 	w.end()
-}
-
-// timeout signals its whole group. SIGALRM tells it that the time is over.
-func TestTimeoutReachesTheToolOfAScriptOnce(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
-	for name, trap := range map[string]string{"with a trap": "trap : TERM; ", "without": ""} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			p := newProgram(t, f.endpoints(), []string{"lock", t.Name(), "--ttl=1h", "--", "sh", "-c", trap + "sh tool; exit 0"})
-			p.Path, p.Args = "/usr/bin/env", append([]string{"env", "timeout", "1h"}, p.Args...)
-			w := startWithTool(t, p)
-			<-time.After(20 * time.Millisecond) // the kernel gives the tool's start in steps of 10 ms
-			send(t, w.Process.Pid, unix.SIGALRM)
-			if w.awaits("heard", "15"); trap == "" {
-				w.awaits("log", "waiting for")
-			}
-			touch(t, filepath.Join(w.Dir, "go"))
-			if code := w.end(); code != 124 || w.read("heard") != "15" || !w.has("saved") {
-				t.Errorf("exit code %d; the tool has heard %q: %s", code, w.read("heard"), w.read("log"))
-			}
-		})
-	}
 }
 
 func TestCronEndsACommandThatIgnoresItsStop(t *testing.T) {

@@ -25,9 +25,6 @@ func main() {
 		for _, sig := range mode.Ignore {
 			signal.Ignore(sig)
 		}
-		if mode.Terms != nil {
-			signal.Notify(mode.Terms, syscall.SIGTERM)
-		}
 		os.Exit(mode.Run(os.Stdin, os.Stdout, os.Stderr))
 	}
 	// A reader that has gone (raftlock demo | head) becomes an error of the

@@ -122,6 +122,7 @@ func (c *Cron) reapBetweenRuns() (stop func()) {
 // A signal that ends cron ends the run's context after --drain. The command is then asked to stop.
 func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	s := &invocation{cmd: all.cmd, path: all.path, witness: all.witness, signals: make(chan os.Signal, SignalRoom)}
+	signal.Notify(s.signals, exit.Heeded(endings()...)...) // see supervise.Spec.Stop
 	defer signal.Stop(s.signals)
 	if c.maxHold > 0 { // a run that reaches it is retried, so leftover processes must end before
 		s.limit = supervise.Now().Add(c.maxHold)
@@ -139,7 +140,7 @@ func (c *Cron) runCommand(all *invocation, run *jobRun) error {
 	case result.Stopped: // it may have stopped halfway, whatever its exit code
 		return errors.New("a shutdown has stopped the command")
 	case result.Broadcast: // it may have stopped halfway, whatever its exit code
-		return errors.New("the command got SIGTERM along with raftlock; with systemd, set KillMode=mixed to let it finish")
+		return errors.New("the command got the shutdown signal along with raftlock; with systemd, set KillMode=mixed to let it finish")
 	case slices.Contains(c.permanent, result.State.ExitCode()):
 		return schedule.Permanent(errors.New(result.State.String()))
 	case !result.State.Success():
@@ -165,7 +166,6 @@ func watchRun(s *invocation, run *jobRun) (held *jobRun, unwatch func()) {
 		}
 		loss := run.Err()
 		if !errors.Is(loss, client.ErrLockLost) {
-			signal.Notify(s.signals, exit.Heeded(endings()...)...)
 			close(stop)
 			_ = poll.Until(ctx, func() bool { loss = s.witness.refusal(); return loss != nil }) // or until unwatch
 		}

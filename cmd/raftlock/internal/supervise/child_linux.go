@@ -88,16 +88,21 @@ func (c *child) keep(started chan<- error) {
 // fork starts the gate. For a moment it is in this process's group, and may get a ^Z. If that
 // stopped it before its exec, Start would never return. So it starts with such signals blocked.
 func (c *child) fork() error {
-	var before unix.Sigset_t
-	if err := unix.PthreadSigmask(unix.SIG_BLOCK, jobStops(), &before); err != nil {
-		return fmt.Errorf("block signals: %w", err)
-	}
-	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil) }() // the same call has just worked
-	if err := startAndContinue(c.cmd); err != nil {
+	if err := startBlocking(c.cmd, jobStops()); err != nil {
 		return err
 	}
 	_ = unix.Kill(c.cmd.Process.Pid, unix.SIGCONT) // drops a pending stop: this process has got it too
 	return nil
+}
+
+// startBlocking starts a process with some signals blocked. The caller must be locked to its thread.
+func startBlocking(cmd *exec.Cmd, signals *unix.Sigset_t) error {
+	var before unix.Sigset_t
+	if err := unix.PthreadSigmask(unix.SIG_BLOCK, signals, &before); err != nil {
+		return fmt.Errorf("block signals: %w", err)
+	}
+	defer func() { _ = unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil) }() // the same call has just worked
+	return startAndContinue(cmd)
 }
 
 // startAndContinue starts a process that leaves this process's group. A SIGSTOP for the group

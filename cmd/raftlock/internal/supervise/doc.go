@@ -41,16 +41,24 @@
 //
 // # Signals
 //
-// A signal goes to the command alone, as it would without a supervisor. The whole group gets those that
-// a terminal sends: SIGINT, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH, and SIGHUP if the terminal has just hung up.
-// The supervisor cannot tell who has sent a signal, or whether it was sent to its own group. Only as
-// the child of timeout does it assume that of the first SIGTERM, and send it to the command's group.
+// Each process gets a signal as often as it would without a supervisor. A signal does not say who else
+// has got it, so the supervisor keeps two *witnesses*: idle children that block all signals. One is in the
+// supervisor's group, and one has its own, like the command. 100 ms after a signal, /proc shows what they have got:
+//
+//	pending at        the signal was for             it is passed on to
+//	neither           the supervisor                 the command
+//	the first         its group, as from timeout     the command's group
+//	the second        all, as from systemd           nobody
+//
+// A witness that has got a signal is replaced. A key at the terminal does not wait. SIGTSTP, SIGCONT and
+// SIGWINCH always go to the command's group, and so does SIGHUP if the terminal has just hung up.
 //
 // SIGHUP, SIGINT, SIGQUIT and SIGTERM ask for a shutdown, and cancel Spec.Linger, also in advance. When
 // the command has ended, each process of the rest gets SIGTERM once its parent has ended, or together with a
-// parent that is a shell. With hidepid, all get it at once. So they do after SIGINT or SIGQUIT, except those that
-// have got that signal and do not ignore it. With Spec.Patient, no SIGKILL follows until a second signal
-// comes or the lock ends. A SIGHUP that the command outlives by 5 s was a reload, and earns no patience.
+// parent that is a shell, unless it has got one already. With hidepid, all get it at once. So they do after a SIGINT
+// or SIGQUIT for the group, except those that have got that signal and do not ignore it. With Spec.Patient,
+// no SIGKILL follows until a second signal comes or the lock ends.
+// A SIGHUP that the command outlives by 5 s was a reload, and earns no patience.
 //
 // To end the family, the supervisor and the watchdog together send it one SIGTERM. So a process
 // that was started after it gets only SIGKILL.
@@ -81,6 +89,16 @@
 // With hidepid, /proc hides a process that is not dumpable. Outside the command's group, such a
 // process may outlive the lock. So may its children, even if /proc shows them. So may another
 // user's process in the group, if its parent has left the session.
+//
+// The witnesses can mislead:
+//
+//   - A sender that takes over 100 ms between the supervisor and the others counts as two senders.
+//     Equal signals for the group within 200 ms may count as one.
+//   - A signal for the supervisor and the command, as from a pattern that matches both, reaches the command twice.
+//   - A signal for the supervisor and its children counts as one for all. So does one for the supervisor
+//     within 2 s after the same signal for the witnesses.
+//   - A witness is cat. Without that program, it is a mode of this one. Then a signal for each process of this
+//     executable counts as one for all, and a SIGQUIT as one for the supervisor.
 //
 // If the watchdog stays paused for thousands of renewals, the supervisor ends the command.
 //
@@ -123,14 +141,11 @@
 // ErrUnsupported. With Spec.Adopt it changes one attribute of the process.
 //
 // A program that calls Run must hand its arguments to Hidden before anything
-// else, because watchdog and gate are modes of the same program:
+// else, because watchdog, gate and witness are modes of the same program:
 //
 //	if mode, ok := supervise.Hidden(os.Args); ok {
 //		for _, sig := range mode.Ignore { // none for a gate; Ignore() would mean all
 //			signal.Ignore(sig)
-//		}
-//		if mode.Terms != nil {
-//			signal.Notify(mode.Terms, syscall.SIGTERM)
 //		}
 //		os.Exit(mode.Run(os.Stdin, os.Stdout, os.Stderr))
 //	}

@@ -205,9 +205,7 @@ func (s *supervisor) dismissWatchdog() (ending bool) {
 		return s.due
 	}
 	defer s.forgetWatchdog()
-	last := s.dog.dismiss()
-	s.result.Broadcast = slices.Contains(last, saidBroadcast)
-	return slices.Contains(last, saidDue) || s.due
+	return slices.Contains(s.dog.dismiss(), saidDue) || s.due
 }
 
 // forgetWatchdog notes that the watchdog is reaped. A process of the command may get its number now.

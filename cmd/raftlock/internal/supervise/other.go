@@ -37,6 +37,8 @@ func watch(_ io.Reader, _, log io.Writer) int {
 	return 1
 }
 
+func standBy(io.Reader) int { return 1 }
+
 func passGate(_ []string, log io.Writer) int {
 	complain(log, ErrUnsupported.Error())
 	return 1

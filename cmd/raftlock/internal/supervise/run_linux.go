@@ -57,6 +57,8 @@ type supervisor struct {
 
 	lingerEnd Instant   // zero until the command has exited and left processes running
 	left      []process // those that were seen last; see look
+	witnesses witnesses
+	arrivals  []arrival
 	shutdown  shutdown
 	sighups   sighups
 	survivors []process // see noteSurvivors
@@ -68,6 +70,7 @@ type supervisor struct {
 
 func (s *supervisor) run() (Result, error) {
 	defer s.alarm.close()
+	defer s.witnesses.dismiss()
 	if s.stoppedBy != 0 {
 		s.keepTime(func() { s.stopped(s.stoppedBy) })
 	}
@@ -89,8 +92,13 @@ func (s *supervisor) attend() {
 	if s.tty != nil {
 		ticks = time.Tick(terminalPace)
 	}
+	sweeps := time.Tick(sweepPace)
 	for s.phase != over {
-		if err := s.alarm.set(s.next()); err != nil {
+		next := s.next()
+		if len(s.arrivals) > 0 {
+			next = min(next, s.arrivals[0].dueAt)
+		}
+		if err := s.alarm.set(next); err != nil {
 			s.begin(Unwatched)
 		}
 		lost := s.Lost
@@ -116,16 +124,17 @@ func (s *supervisor) attend() {
 			if ok {
 				s.keepTime(func() { s.stopped(sig) })
 			} else {
-				s.takeAllSignals() // they are not late: the command may have got its own copy, and caught it
-				s.events, s.sighups.commandEnd = nil, Now()
-				s.enter(exited)
+				s.noteCommandEnd()
 			}
 		case word, ok := <-s.said:
 			s.heard(word, ok)
 		case <-ticks:
 			s.keepTime(s.tick)
+		case <-sweeps:
+			s.sweep()
 		case <-s.alarm.c:
 		}
+		s.handleDueSignals()
 		s.look()
 	}
 }

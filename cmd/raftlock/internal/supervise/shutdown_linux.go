@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// echoTime is how long further signals count as copies of the first. timeout signals its child and then
-	// its own group, and a hangup comes from both the shell and the kernel.
+	// echoTime is how long one sender may take for all its signals. timeout signals its child and then its own
+	// group, systemd one process after the other, and a hangup comes from both the shell and the kernel.
 	echoTime = 100 * time.Millisecond
 	// answerTime is how soon after a signal the command's end counts as the answer to it.
 	answerTime = 5 * time.Second
@@ -33,8 +33,27 @@ type shutdown struct {
 
 	insisted bool // a second signal has come since
 
-	timedOutAt Instant     // when the group got the SIGTERM of timeout; zero if it has not
-	told       map[int]int // the start time of each process that tellOrphans has told, by pid; nil if that is not in use
+	kept      reach    // the widest of the signals that were not passed on; see Spec.Stop
+	term, key delivery // the widest SIGTERM, and the last SIGINT or SIGQUIT
+
+	told map[int]int // the start time of each process that tellOrphans has told, by pid; nil if that is not in use
+}
+
+// delivery says who of the family has got a signal. Many programs give up their cleanup at a second one.
+type delivery struct {
+	reach reach
+	at    Instant
+}
+
+// covers reports whether the signal went to where a process is.
+func (d delivery) covers(p process, group int) bool {
+	return d.reach == toAll || d.reach == toGroup && p.group == group
+}
+
+// hasReached is covers for a process that is older than the signal.
+func (d delivery) hasReached(p process, group int) bool {
+	const tick = Instant(10 * time.Millisecond) // the unit of a start time
+	return d.covers(p, group) && p.started-int(d.at/tick) <= 0
 }
 
 // wasAsked reports whether such a signal has ever come, even if it turned out to be a reload.
@@ -43,12 +62,12 @@ func (d shutdown) wasAsked() bool { return d.at != 0 }
 // sighups is what tells a reload from a stop, once the command has ended.
 type sighups struct {
 	last       Instant // zero if none has come
-	ofTerminal bool    // one was a hangup
+	wasWide    bool    // one has reached the command's children too, as a hangup does
 	commandEnd Instant
 }
 
 func (h sighups) wereReloads() bool {
-	return h.last != 0 && !h.ofTerminal && h.commandEnd >= h.last.Add(answerTime)
+	return h.last != 0 && !h.wasWide && h.commandEnd >= h.last.Add(answerTime)
 }
 
 // asksToEnd reports whether a signal ends a program that follows the conventions.
@@ -62,9 +81,6 @@ func isKey(sig unix.Signal) bool { return sig == unix.SIGINT || sig == unix.SIGQ
 // askToEnd notes such a signal. A second one ends the patience, unless the command is there to answer it.
 func (s *supervisor) askToEnd(sig unix.Signal) {
 	s.noteCutShort()
-	if sig == unix.SIGHUP {
-		s.sighups.last, s.sighups.ofTerminal = Now(), s.sighups.ofTerminal || s.hungUp()
-	}
 	d := &s.shutdown
 	switch isEcho := d.signal != 0 && Now() < d.at.Add(echoTime); {
 	case isEcho && sig != unix.SIGTERM:
@@ -79,14 +95,48 @@ func (s *supervisor) askToEnd(sig unix.Signal) {
 	}
 }
 
+// noteReach notes who gets such a signal, which has come at an instant.
+func (s *supervisor) noteReach(sig unix.Signal, r reach, at Instant) {
+	if r == toAll {
+		s.result.Broadcast = true
+	} else {
+		at = Now() // the supervisor sends it
+	}
+	switch d := &s.shutdown; {
+	case sig == unix.SIGHUP:
+		s.sighups.last, s.sighups.wasWide = Now(), s.sighups.wasWide || r != alone
+	case isKey(sig) && s.commandEnded():
+		d.key = delivery{max(r, toGroup), at}
+	case isKey(sig):
+		d.key = delivery{r, at}
+	case r >= d.term.reach:
+		d.term = delivery{r, at}
+	}
+}
+
+// noteCommandEnd takes the signals first. They are not late: the command may have got its own copy.
+func (s *supervisor) noteCommandEnd() {
+	at := Now()
+	mayBeFirst := asksToEnd(s.child.killedBy) && s.tty.foreground() != s.child.pid || s.witnesses.outside.got().only(asksToEnd) != 0
+	if mayBeFirst && s.phase == running && !s.shutdown.wasAsked() && len(s.arrivals) == 0 {
+		<-time.After(echoTime) // a sender to all processes may come to this one last
+	}
+	s.enter(exited)
+	s.takeAllSignals()
+	s.events, s.sighups.commandEnd = nil, at
+}
+
 // forceShutdown answers Spec.Stop.
 func (s *supervisor) forceShutdown() {
+	s.takeAllSignals() // one of them may be its cause
 	s.Stop = nil
 	if s.phase >= stopping {
 		return
 	}
 	s.keepTime(func() { s.left = s.family.left() }) // SIGKILL may come before the next look has ended
-	s.signal(unix.SIGTERM)
+	if s.shutdown.term.reach != toAll {
+		s.signal(unix.SIGTERM, s.shutdown.kept, Now())
+	}
 	s.shutdown.forced = true
 	if !s.Patient {
 		s.stop(ByItself)
@@ -104,7 +154,7 @@ func (s *supervisor) shutsDown() bool {
 		d.signal = unix.SIGTERM
 	}
 	if d.signal == 0 && isKey(s.child.killedBy) && s.tty.foreground() == s.child.pid {
-		d.signal, d.at = s.child.killedBy, Now()
+		d.signal, d.at, d.key = s.child.killedBy, Now(), delivery{toGroup, Now()}
 	}
 	return d.signal != 0
 }
@@ -140,9 +190,9 @@ func (s *supervisor) tellRest() {
 	if !s.Patient {
 		s.stop(ByItself)
 	}
-	if !isKey(s.shutdown.signal) {
+	if !isKey(s.shutdown.signal) || s.shutdown.key.reach == alone {
 		s.keepTime(func() {
-			if hidesProcesses() { // only a signal to the group reaches those
+			if hidesProcesses() && s.shutdown.term.reach == alone { // only a signal to the group reaches those
 				s.family.terminate(s.dog.term, s.killBy(s.end))
 			} else {
 				s.shutdown.told = map[int]int{}
@@ -150,11 +200,10 @@ func (s *supervisor) tellRest() {
 		})
 		return
 	}
-	// The group has got that signal, and many programs give up their cleanup at a second one.
-	// But a shell's background jobs ignore it.
+	// The group has got that signal, but a shell's background jobs ignore it.
 	s.keepTime(func() {
 		for _, p := range s.left {
-			if p.group != s.family.group || Ignores(p.pid, s.shutdown.signal) {
+			if !s.shutdown.key.covers(p, s.family.group) || Ignores(p.pid, s.shutdown.signal) {
 				_ = unix.Kill(p.pid, unix.SIGTERM) // see terminate
 			}
 			_ = unix.Kill(p.pid, unix.SIGCONT)
@@ -177,7 +226,7 @@ func (s *supervisor) tellOrphans() {
 		}
 		s.shutdown.told[p.pid] = p.started
 		passesItOn := !isShell(p.pid) // a shell with a trap would wait for its child
-		if !s.hasTimedOut(p) && unix.Kill(p.pid, unix.SIGTERM) != nil {
+		if !s.shutdown.term.hasReached(p, s.family.group) && unix.Kill(p.pid, unix.SIGTERM) != nil {
 			passesItOn = false // it has ended, or changed its user
 		}
 		if Now() < s.killBy(s.end) { // see terminate
@@ -194,34 +243,6 @@ func isShell(pid int) bool {
 	program, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid)) // it may have ended
 	name := filepath.Base(strings.TrimSuffix(program, " (deleted)"))
 	return slices.Contains([]string{"sh", "ash", "bash", "busybox", "dash", "ksh", "ksh93", "mksh", "zsh"}, name)
-}
-
-// timesOut reports whether a signal is the first SIGTERM under timeout(1), and notes that. timeout signals
-// its whole group, which the command has left. A script with a trap would wait for its hung tool for ever.
-func (s *supervisor) timesOut(sig unix.Signal) bool {
-	if sig != unix.SIGTERM || s.shutdown.timedOutAt != 0 || os.Getppid() != unix.Getpgrp() {
-		return false
-	}
-	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", os.Getppid())) // it may have ended
-	args := strings.Split(string(line), "\x00")
-	if filepath.Base(args[0]) != "timeout" || slices.Contains(args, "--foreground") {
-		return false
-	}
-	s.shutdown.timedOutAt = Now()
-	return true
-}
-
-// repeatsTimeout reports whether a signal is timeout's second copy, which may be late on a busy machine.
-func (s *supervisor) repeatsTimeout(sig unix.Signal) bool {
-	at := s.shutdown.timedOutAt
-	return sig == unix.SIGTERM && at != 0 && Now() < at.Add(answerTime)
-}
-
-// hasTimedOut reports whether a process has got the SIGTERM of timeout. Many give up their cleanup at a second one.
-func (s *supervisor) hasTimedOut(p process) bool {
-	const tick = Instant(10 * time.Millisecond) // the unit of a start time
-	at := s.shutdown.timedOutAt
-	return at != 0 && p.group == s.family.group && p.started-int(at/tick) < 0
 }
 
 // hungUp reports whether the terminal has just gone. Long after that, a SIGHUP is somebody's own.

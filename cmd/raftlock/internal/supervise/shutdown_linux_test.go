@@ -80,7 +80,7 @@ func TestWhichSIGHUPsAreReloads(t *testing.T) {
 		"outlived":                {sighups{last: at, commandEnd: at.Add(5 * time.Second)}, true},
 		"answered with an exit":   {sighups{last: at, commandEnd: at.Add(4 * time.Second)}, false},
 		"after the command's end": {sighups{last: at.Add(time.Hour), commandEnd: at}, false},
-		"a hangup":                {sighups{last: at, ofTerminal: true, commandEnd: at.Add(time.Hour)}, false},
+		"a hangup":                {sighups{last: at, wasWide: true, commandEnd: at.Add(time.Hour)}, false},
 	} {
 		if got := c.wereReloads(); got != c.want {
 			t.Errorf("%s: %t", name, got)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"syscall"
 	"time"
 )
 
@@ -50,6 +51,8 @@ type Spec struct {
 	Lost <-chan struct{}
 	// Stop, when closed, has the effect of a SIGTERM in Terms. But the command itself is then
 	// ended like the processes that it leaves: after Grace unless Patient is set, and at a second signal.
+	// Until then, the signals that ask to end are the caller's own, and are not passed on. They
+	// only decide who gets that SIGTERM: nobody, if all processes have got one.
 	Stop <-chan struct{}
 
 	// Grace is the time between SIGTERM and SIGKILL, Guard what lies between
@@ -65,7 +68,7 @@ type Spec struct {
 	// shortened, so that those processes can be terminated before.
 	Limit Instant
 
-	// Signals are passed on to the command, and those of a terminal to its group.
+	// Signals are passed on to those who would have got them without a supervisor.
 	// SIGTSTP and SIGCONT are what the supervisor's own work needs.
 	Signals <-chan os.Signal
 	// Terms gets SIGTERM, so that it finds room when Signals is full. It is passed on
@@ -130,10 +133,10 @@ type Result struct {
 	// Stopped says that Spec.Stop was closed before all processes had ended.
 	Stopped bool
 	// Reloaded says that SIGHUP has come, and each was a reload: the command has outlived it by 5 s, and
-	// it was no hangup, which reaches the command's children too.
+	// it has not reached the command's children, as a hangup does.
 	Reloaded bool
-	// Broadcast says that the watchdog has got a SIGTERM. That was sent to all processes, as
-	// systemd does by default, so the command has got it, too.
+	// Broadcast says that a signal which asks to end was sent to all processes, as systemd
+	// does by default. So the command has got it, too.
 	Broadcast bool
 }
 
@@ -141,38 +144,28 @@ type Result struct {
 type Mode struct {
 	// Ignore are the signals that the process must ignore before anything else.
 	Ignore []os.Signal
-	// Terms is to get SIGTERM after that, unless it is nil.
-	Terms chan os.Signal
 	// Run is the mode, given the standard streams; it returns an exit code.
 	Run func(in, out, log *os.File) int
 }
 
-// saidBroadcast is the last word of a watchdog that has got SIGTERM.
-const saidBroadcast = "broadcast"
-
 // The first argument of the hidden modes.
 const (
 	watchdogMode = "supervise:watchdog"
+	witnessMode  = "supervise:witness"
 	gateMode     = "supervise:gate"
 )
 
 // Hidden tells from a program's arguments, its own name included, whether it was
-// started as a watchdog or as a gate. If so it must do that and nothing else.
+// started as a watchdog, a gate or a witness. If so it must do that and nothing else.
 func Hidden(args []string) (mode Mode, ok bool) {
 	if len(args) < 2 {
 		return Mode{}, false
 	}
 	switch args[1] {
 	case watchdogMode:
-		terms := make(chan os.Signal, 1)
-		run := func(in, out, log *os.File) int {
-			code := watch(in, out, log)
-			if len(terms) > 0 {
-				_, _ = io.WriteString(out, saidBroadcast+"\n") // the supervisor may be gone
-			}
-			return code
-		}
-		return Mode{Ignore: deaf(), Terms: terms, Run: run}, true
+		return Mode{Ignore: deaf(), Run: func(in, out, log *os.File) int { return watch(in, out, log) }}, true
+	case witnessMode: // SIGQUIT would leave a core file
+		return Mode{Ignore: []os.Signal{syscall.SIGQUIT}, Run: func(in, _, _ *os.File) int { return standBy(in) }}, true
 	case gateMode:
 		return Mode{Run: func(_, _, log *os.File) int { return passGate(args[2:], log) }}, true
 	}

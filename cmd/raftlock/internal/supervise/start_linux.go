@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// start makes the three processes, or none.
+// start makes all processes, or none.
 func (s *supervisor) start() (err error) {
 	if s.PauseGC != nil {
 		resume := s.PauseGC()
@@ -39,6 +39,7 @@ func (s *supervisor) start() (err error) {
 	if err := s.last.aim(s.child.pid); err != nil {
 		complain(s.Stderr, "warning: the command will get no SIGTERM if both raftlock and its watchdog are killed: "+err.Error())
 	}
+	s.startWitnesses()
 	s.tty = openTerminal()
 	if err := s.release(); err != nil {
 		s.abandon()
@@ -149,6 +150,7 @@ func (s *supervisor) abandon() {
 	}
 	s.dog.dismiss()
 	_, _ = s.child.reap() // there is an error already
+	s.witnesses.dismiss()
 	s.leaveTerminal(false)
 	s.alarm.close()
 }

@@ -77,9 +77,17 @@ func (s *supervisor) look() {
 		}
 		return
 	}
-	// The command has ended; what it leaves behind must end too.
+	s.lookAtRest()
+}
+
+// lookAtRest follows the command's end: what it leaves behind must end too.
+func (s *supervisor) lookAtRest() {
 	var gone bool
-	s.keepTime(func() { gone = s.gone() || s.phase >= stopping && staysBlind(s.killAt) })
+	check := func() { gone = s.gone() || s.phase >= stopping && staysBlind(s.killAt) }
+	if s.keepTime(check); gone && len(s.arrivals) > 0 { // after a request to end, no daemon is spared
+		s.takeAllSignals()
+		s.keepTime(check)
+	}
 	if s.phase >= stopping {
 		s.noteSurvivors()
 	}

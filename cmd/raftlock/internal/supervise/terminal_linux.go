@@ -100,7 +100,7 @@ func Ignores(pid int, sig unix.Signal) bool {
 		return false
 	}
 	mask, err := strconv.ParseUint(string(fields[sigignore]), 10, 64)
-	return err == nil && mask&(1<<(sig-1)) != 0
+	return err == nil && signalSet(mask).has(sig)
 }
 
 func isTerminal(f *os.File) bool {
@@ -256,12 +256,9 @@ func suspensionPending(pid int) bool { return firstPending(pid, unix.SIGTSTP) !=
 
 // firstPending returns the first of some signals that is pending for a process, and otherwise 0.
 func firstPending(pid int, signals ...unix.Signal) unix.Signal {
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // it may have ended
-	_, rest, _ := bytes.Cut(status, []byte("\nShdPnd:\t"))
-	line, _, _ := bytes.Cut(rest, []byte("\n"))
-	pending, _ := strconv.ParseUint(string(line[max(0, len(line)-16):]), 16, 64) // MIPS has 128 signals
+	pending := pendingSignals(pid)
 	for _, sig := range signals {
-		if pending&(1<<(sig-1)) != 0 {
+		if pending.has(sig) {
 			return sig
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 )
 
 // order is what a supervisor tells its watchdog, one to a line: everything at
-// first, later a new End, KillAt or Quit.
+// first, later a new End, Others, KillAt or Quit.
 type order struct {
 	Name         string        `json:",omitempty"`
 	Grace, Guard time.Duration `json:",omitempty"`
@@ -216,6 +217,12 @@ func (w *watcher) take(o order) {
 		if !w.ending {
 			w.ending, w.killAt = true, min(o.KillAt, w.End.Add(-w.Guard))
 		}
+		return
+	}
+	if w.armed && o.Others != nil { // a read may have taken a new witness for an orphan
+		w.Others = o.Others
+		maps.DeleteFunc(w.known, func(pid, _ int) bool { return slices.Contains(o.Others, pid) })
+		maps.DeleteFunc(w.jobs, func(group, _ int) bool { return slices.Contains(o.Others, group) })
 		return
 	}
 	if w.armed {

@@ -38,6 +38,7 @@ type situation struct {
 	change   listChange
 	drift    drift // if self is sticky
 	sawCrash bool  // self has seen an instance leave while it was young
+	relisted bool  // its list has changed since the last instance arrived
 }
 
 // claimsOf decides for one instance. It is pure. Peers in the same situation together claim each

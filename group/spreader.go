@@ -49,6 +49,7 @@ type spreader struct {
 	cold      bool      // it waits for the others
 	coldTimer clock.Timer
 	sawCrash  bool // an instance has left while it was young
+	relisted  bool // the list has changed since the last instance arrived
 }
 
 // watch delivers views. It passes on none during an outage, so nothing moves.
@@ -149,6 +150,10 @@ func (s *spreader) setView(v view) {
 			_, stays := v.instance(h.ID)
 			return h.Sticky == grouprecord.Young && !stays
 		})
+		s.relisted = s.relisted && !slices.ContainsFunc(v.instances, func(h grouprecord.Holder) bool {
+			was, _ := s.view.instance(h.ID)
+			return was.Items == 0 && h.Items > 0
+		})
 		if _, announced := v.instance(s.self.ID); announced && s.joined.IsZero() {
 			s.joined = now
 			s.coldTimer.Reset(min(coldWait, *s.sticky))
@@ -173,6 +178,7 @@ func (s *spreader) setItems(items []string) {
 	}
 	s.change.begin(s.listed.List, s.clock.Now())
 	s.drift.noteChange(s.clock.Now())
+	s.relisted = len(s.items) > 0
 	if len(s.items) == 0 && len(s.view.owners) == 0 && s.listed.Sticky == grouprecord.Young && !s.joined.IsZero() { // the cold start is only now
 		s.cold = true
 		s.coldTimer.Reset(min(coldWait, *s.sticky))
@@ -266,7 +272,7 @@ func (s *spreader) review() {
 }
 
 func (s *spreader) situation() situation {
-	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous, s.change, s.drift, s.sawCrash}
+	return situation{s.view, s.group, s.listed, s.items, s.place, s.previous, s.change, s.drift, s.sawCrash, s.relisted}
 }
 
 // plan follows any change of the situation.

@@ -20,7 +20,7 @@ type stickyPlan struct {
 	byID   map[string]*node
 	claims map[string]claim // has an entry for each item that this instance holds or gets
 
-	isNew bool // all instances are young, and none is known to be in a crash loop
+	isNew bool // all instances are young, and neither a crash loop nor a new list explains uneven loads
 }
 
 // node is an instance with the items that it has in a plan.
@@ -70,7 +70,7 @@ func newStickyPlan(s situation) *stickyPlan {
 		return cmp.Or(cmp.Compare(penalty(a.isSteady()), penalty(b.isSteady())), cmp.Compare(mix(seed^hash(a.ID)), mix(seed^hash(b.ID))))
 	})
 	p.peers = filter(p.nodes, func(n *node) bool { return n.peer })
-	p.isNew = !s.sawCrash && !slices.ContainsFunc(s.instances, func(h grouprecord.Holder) bool {
+	p.isNew = !s.sawCrash && !s.relisted && !slices.ContainsFunc(s.instances, func(h grouprecord.Holder) bool {
 		return h.List != "" && h.Sticky != grouprecord.Young
 	})
 	return p

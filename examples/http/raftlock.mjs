@@ -106,10 +106,11 @@ export class Client {
    * @param {TLSFiles | import("node:tls").SecureContextOptions} tls the CA and your certificate
    */
   constructor(urls, tls = {}) {
-    if (!Array.isArray(urls) || urls.length === 0) {
+    const parsed = Array.isArray(urls) ? urls.map(parse).filter(Boolean) : [];
+    if (parsed.length === 0) {
       throw new TypeError('urls must be an array with at least one URL, such as ["http://127.0.0.1:7301"]');
     }
-    this.#members = urls.map((url) => new Member(url.replace(/\/$/, ""), tls));
+    this.#members = parsed.map((url) => new Member(url, tls));
   }
 
   /**
@@ -279,6 +280,25 @@ export class Client {
 async function pause(spread, until, signal) {
   const ms = 50 * (1 + Math.random() * Math.min(spread, 20));
   await sleep(Math.max(0, Math.min(ms, until - now())), null, { signal }).catch(() => {});
+}
+
+/**
+ * Checks an item of the list of members, and returns it in its normal form. An empty item stays empty.
+ * @param {string} item
+ * @param {number} index
+ */
+function parse(item, index) {
+  if (typeof item !== "string") throw new TypeError(`urls[${index}] must be a string, not ${typeof item}`);
+  const typed = item.trim();
+  if (!typed) return "";
+  const shown = JSON.stringify(typed.replace(/[^/]*@/g, "")); // without a password
+  const refuse = (/** @type {string} */ cause) => new TypeError(`urls[${index}] is ${shown}: ${cause}`);
+  if (!/^https?:\/\//i.test(typed)) throw refuse("it must begin with http:// or https://");
+  if (/[\s\p{Cc}]|:\/\/.*:\/\//u.test(typed)) throw refuse("it must be one URL, without spaces");
+  if (/[?#]/.test(typed)) throw refuse("it must have no query or fragment");
+  const url = URL.parse(typed);
+  if (!url || !/^[\w.:[\]-]+$/.test(url.hostname) || url.port === "0") throw refuse("its host or port is invalid");
+  return url.href.replace(/\/+$/, "");
 }
 
 /** One address of the API. */

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import _thread
 import asyncio
+import atexit
 import inspect
 import io
 import json
@@ -11,6 +13,7 @@ import math
 import mmap
 import os
 import random
+import re
 import socket
 import ssl
 import sys
@@ -24,7 +27,7 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnec
 from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar, cast
-from urllib.parse import quote, urlsplit
+from urllib.parse import SplitResult, quote, urlsplit
 
 ATTEMPT = 5.0  # seconds until a request is sent again; a wait keeps its place
 PROBE = 2.0  # seconds in which a member must show that it still serves
@@ -32,9 +35,14 @@ OUTAGE = 10.0  # seconds for which an acquire is retried beyond its wait
 SILENT = 1.0  # seconds in which a member must react at all, if there are others
 ROUND = 86_400.0  # seconds that a cluster lets a request wait by default
 RESENDS = 10  # how many waiters of this process send again in each ATTEMPT
+IDLE = 5.0  # seconds for which a connection is kept for another request
+MAX_IDLE = 32  # how many connections this process keeps
 
 _T = TypeVar("_T")
 _waiters: set[object] = set()  # in this process
+# Kept connections, each with its route and the end of its last request. Whoever pops
+# one owns it. A mutex could be copied by a fork.
+_idle: dict[socket.socket, tuple[object, float]] = {}
 
 
 class LockError(Exception):
@@ -58,6 +66,13 @@ class Cancelled(LockError):
 
 class _BadTLS(LockError):
     """A failure that no retry repairs."""
+
+
+class _Forked(LockError):
+    """Under gevent, a request goes on in a forked child. It must not act there."""
+
+    def __init__(self) -> None:
+        super().__init__("the request belongs to the parent process")
 
 
 class _StillWaiting(Exception):
@@ -205,7 +220,7 @@ def _in_thread(work: Callable[[], _T], daemon: bool = False) -> Future[_T]:
 
 
 class TLSFiles:
-    """The names of PEM files, which are read again for each connection."""
+    """The names of PEM files, which are read again for each request."""
 
     def __init__(self, ca: str, cert: str, key: str) -> None:
         self._paths = [Path(name).absolute() for name in (ca, cert, key)]
@@ -243,7 +258,8 @@ class Client:
     ) -> None:
         if isinstance(urls, str):
             raise TypeError(f"urls must be a list, such as {urls.split(',')}")
-        self._members = [_Member(url, tls) for url in urls]
+        parsed = [_parse(url, index) for index, url in enumerate(urls)]
+        self._members = [_Member(url, tls) for url in parsed if url]
         if not self._members:
             raise ValueError("urls must have at least one URL")
         self._member = 0
@@ -296,16 +312,15 @@ class Client:
     def _hold(
         self, ask: dict[str, Any], wait: float, cancelled: Callable[[], bool]
     ) -> Iterator[Held]:
-        owner = os.getpid()
         held, lease, ttl = self._acquire(ask, wait, cancelled)
         try:
-            args = (held, lease, ttl)
-            threading.Thread(target=self._renew, args=args, daemon=True).start()
-            threading.Thread(target=_watch, args=(held,), daemon=True).start()
+            # Under gevent, a threading.Thread that ends in a forked child fails.
+            _thread.start_new_thread(self._renew, (held, lease, ttl))
+            _thread.start_new_thread(_watch, (held,))
             yield held
             held.check()
         finally:
-            if os.getpid() == owner:  # a forked child leaves the block, too
+            if os.getpid() == held._pid:  # a forked child leaves the block, too
                 held._end(lost=False)
                 self._release(lease, ttl)
 
@@ -320,7 +335,7 @@ class Client:
                 left = max(end - _now(), 0.001) if wait else 0
                 try:
                     return self._queue(ask, min(left, longest), cancelled)
-                except (Cancelled, _BadTLS):
+                except (Cancelled, _BadTLS, _Forked):
                     raise
                 except LockError as error:
                     goes_on = {
@@ -356,6 +371,8 @@ class Client:
             token = int(grant["token"])
             held = Held(token, deadline, int(grant.get("floor", token)))
             held.check()
+        except _Forked:
+            raise
         except BaseException:
             self._release(lease, ttl)
             raise
@@ -364,6 +381,8 @@ class Client:
     def _renew(self, held: Held, lease: dict[str, str], ttl: float) -> None:
         try:
             while not held.ended.wait((held.deadline - _now()) / 3):
+                if os.getpid() != held._pid:  # a greenlet outlives a fork
+                    return
                 held._extend(self._call("renew", lease, held.deadline, ttl / 5)[1])
         except LockError:
             held._end(lost=True)
@@ -383,15 +402,19 @@ class Client:
         """Ask until a member answers. Return that, and the end of its validity."""
         key, index, why = str(uuid.uuid4()), self._member, "no time was left"
         bad_tls: set[int] = set()
+        pid = os.getpid()
         patience, failures = SILENT if len(self._members) > 1 else ATTEMPT, 0
         while (sent := _now()) < until and not cancelled():
+            _stay_in(pid)
             member, limit = self._members[index], min(timeout, ATTEMPT, until - sent)
             try:
                 attempt = _Attempt(member, limit, patience, until, cancelled)
                 status, answer = attempt.post(verb, body, key)
             except _StillWaiting:
+                _close_idle()  # its connection may be dead, and then so are the others
                 why, step = "the request was still waiting", 0
             except (OSError, HTTPException, ValueError) as error:
+                _close_idle()
                 why, step = f"{member.url.netloc}: {error}", 1
                 if isinstance(error, socket.timeout):  # the network may just be slow
                     patience = min(2 * patience, ATTEMPT)
@@ -416,6 +439,11 @@ class Client:
         raise Cancelled() if cancelled() else LockError(f"{verb} got no answer: {why}")
 
 
+def _stay_in(pid: int) -> None:
+    if os.getpid() != pid:
+        raise _Forked
+
+
 def _pause(spread: float) -> None:
     """Sleep before a retry, for less than the 2 s in which a waiter's place is kept."""
     time.sleep(0.05 * (1 + random.random() * min(spread, 20)))
@@ -426,19 +454,80 @@ def _stretch(seconds: float) -> float:
     return seconds * (1 + len(_waiters) / 250)
 
 
+def _close_idle(older_than: float = 0) -> None:
+    for sock, (_, since) in _idle.copy().items():
+        if _now() - since >= older_than and _idle.pop(sock, None) is not None:
+            sock.close()
+
+
+atexit.register(_close_idle)
+if sys.platform != "win32":  # a child must not keep its parent's connections open
+    os.register_at_fork(after_in_child=_close_idle)
+
+
+def _take_idle(route: object) -> socket.socket | None:
+    """Return the latest kept connection of a route that the member has left open."""
+    _close_idle(IDLE)
+    for sock, (its_route, _) in reversed(_idle.copy().items()):
+        if its_route == route and _idle.pop(sock, None) is not None:
+            with suppress(OSError):
+                try:
+                    sock.settimeout(0)
+                    sock.recv(1)
+                except (BlockingIOError, ssl.SSLWantReadError):
+                    return sock
+            sock.close()
+    return None
+
+
+def _parse(url: str, index: int) -> SplitResult | None:
+    """Check an item of the list of members. Return None for an empty one."""
+    if not isinstance(url, str):
+        raise TypeError(f"urls[{index}] must be a string, not {type(url).__name__}")
+    if not (url := url.strip()):
+        return None
+    try:
+        if not url.lower().startswith(("http://", "https://")):
+            raise ValueError("it must begin with http:// or https://")
+        if re.search(r"[\s\x00-\x1f\x7f]|://.*://", url):
+            raise ValueError("it must be one URL, without spaces")
+        if "?" in url or "#" in url:
+            raise ValueError("it must have no query or fragment")
+        parts = urlsplit(url)
+        if "@" in parts.netloc:
+            raise ValueError("it must have no user name or password")
+        if not re.fullmatch(r"[\w.:%-]+", parts.hostname or "") or parts.port == 0:
+            raise ValueError("its host or port is invalid")
+    except ValueError as error:
+        shown = re.sub(r"[^/]*@", "", url)  # without a password
+        raise ValueError(f"urls[{index}] is {shown!r}: {error}") from None
+    path = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
+    return parts._replace(path=path)
+
+
 class _Member:
     """One address of the API."""
 
-    def __init__(self, url: str, tls: TLSFiles | ssl.SSLContext | None) -> None:
-        self.url = urlsplit(url.rstrip("/"))
+    def __init__(self, url: SplitResult, tls: TLSFiles | ssl.SSLContext | None) -> None:
+        self.url = url
         self._tls = tls
         self._checks: dict[str, tuple[int | None, float]] = {}
 
-    def connection(self, timeout: float) -> HTTPConnection:
-        if self.url.scheme == "https":
-            tls = self._tls.context() if isinstance(self._tls, TLSFiles) else self._tls
-            return HTTPSConnection(self.url.netloc, timeout=timeout, context=tls)
-        return HTTPConnection(self.url.netloc, timeout=timeout)
+    def connection(self, timeout: float, reuse: bool) -> tuple[HTTPConnection, object]:
+        """Also return its route. Requests with equal routes can share a connection."""
+        host, secure = self.url.netloc, self.url.scheme == "https"
+        tls = self._tls.context() if isinstance(self._tls, TLSFiles) else self._tls
+        # A socket of gevent works only in its thread. A fork in C runs no hooks.
+        thread = socket.socket.__module__ != "socket" and threading.get_native_id()
+        route = host, secure, tls, os.getpid(), thread
+        kept = _take_idle(route) if reuse else None
+        if secure and not kept:
+            return HTTPSConnection(host, timeout=timeout, context=tls), route
+        conn = HTTPConnection(host, timeout=timeout)
+        if kept:
+            kept.settimeout(timeout)
+            conn.sock = kept
+        return conn, route
 
     def check(self, path: str, query: str, timeout: float) -> int | None:
         """Return the status of a GET, or 0 without an answer.
@@ -450,7 +539,7 @@ class _Member:
         if _now() >= expires:
             status, timeout = 0, _stretch(timeout)
             self._checks[path] = None, _now() + timeout
-            conn = self.connection(timeout)
+            conn, _ = self.connection(timeout, reuse=False)
             with closing(conn), suppress(OSError, HTTPException):
                 conn.request("GET", self.url.path + path + query)
                 status = conn.getresponse().status
@@ -473,7 +562,9 @@ class _Attempt(io.RawIOBase):
         super().__init__()
         self._member, self._until, self._cancelled = member, until, cancelled
         self._patience, self._due = patience, _now() + timeout
-        self._conn = member.connection(min(timeout, _stretch(patience)))
+        limit = min(timeout, _stretch(patience))
+        self._conn, self._route = member.connection(limit, reuse=True)
+        self._reused, self._pid = self._conn.sock is not None, os.getpid()
         # With TLS, the handshake is a sign of life.
         self._alive = patience >= timeout or isinstance(self._conn, HTTPSConnection)
         self._awaited: str | None = None  # the lock, while the request may wait on
@@ -487,15 +578,23 @@ class _Attempt(io.RawIOBase):
         }
         self._awaited = body["lock"] if "wait" in body else None
         with closing(self._conn) as conn:
-            conn.connect()
-            conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            if not self._reused:
+                conn.connect()
+                conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             # If the member has refused the certificate, only the read says so.
             with suppress(ConnectionError, ssl.SSLEOFError):
                 path = f"{self._member.url.path}/v1/{verb}"
                 conn.request("POST", path, json.dumps(body), headers)
             with HTTPResponse(cast("socket.socket", self)) as response:
                 response.begin()
-                return response.status, json.load(response)
+                answer = json.load(response)
+            _stay_in(self._pid)
+            if self._reused and response.status == 403:  # a handshake may tell more
+                raise ConnectionError(answer.get("detail", ""))
+            if not (response.will_close or self._hung_up) and len(_idle) < MAX_IDLE:
+                sock, conn.sock = conn.sock, None
+                _idle[sock] = self._route, _now()
+            return response.status, answer
 
     def makefile(self, _mode: str) -> io.BufferedReader:
         return io.BufferedReader(self)
@@ -505,6 +604,7 @@ class _Attempt(io.RawIOBase):
 
     def readinto(self, buffer: Any) -> int:
         while True:
+            _stay_in(self._pid)
             step = SILENT / 4  # also if it is due: the answer may have come meanwhile
             if (left := self._due - _now()) > 0 or self._awaited is None:
                 step = min(step, max(left, 0.001))
@@ -521,6 +621,7 @@ class _Attempt(io.RawIOBase):
 
     def _goes_on(self) -> bool:
         """Decide whether to keep waiting for the response."""
+        _stay_in(self._pid)
         if self._cancelled() and not self._hung_up:
             # The member ends the wait. A grant that is on its way still arrives,
             # so that it can be released. SSLSocket's own method would end TLS.
@@ -537,7 +638,9 @@ class _Attempt(io.RawIOBase):
         if status is None or not 0 < status < 500:
             return status is None
         # If all waiters sent again, a thousand would be too busy to take their grants.
-        if _now() >= self._until or random.random() * len(_waiters) < RESENDS:
+        # But on a kept connection, the request may never have arrived.
+        is_chosen = self._reused or random.random() * len(_waiters) < RESENDS
+        if is_chosen or _now() >= self._until:
             raise _StillWaiting
         self._due = min(_now() + ATTEMPT, self._until)
         return True

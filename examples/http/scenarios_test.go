@@ -89,10 +89,13 @@ type stage struct {
 	*testing.T
 	driver   []string
 	url      string
+	server   *httptest.Server
 	locks    client.Client
 	acquires atomic.Int64
 	// intercept, if it is set, gets each acquire, and the handler that would serve it.
 	intercept atomic.Pointer[func(http.ResponseWriter, *http.Request, http.Handler)]
+	// drops, if it is set, chooses requests that get no answer.
+	drops atomic.Pointer[func(*http.Request) bool]
 }
 
 func newStage(t *testing.T, driver []string, limits raftlock.Limits) *stage {
@@ -110,6 +113,11 @@ func newStage(t *testing.T, driver []string, limits raftlock.Limits) *stage {
 	s := &stage{T: t, driver: driver, locks: member.Client()}
 	api := embed.BehindLogin(member.APIHandler(), func(*http.Request) string { return "tester" })
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if drops := s.drops.Load(); drops != nil && (*drops)(r) {
+			_, _ = io.Copy(io.Discard, r.Body) // or the server would not notice the disconnect
+			<-r.Context().Done()
+			return
+		}
 		if r.URL.Path == "/v1/acquire" {
 			s.acquires.Add(1)
 			if intercept := s.intercept.Load(); intercept != nil {
@@ -120,7 +128,7 @@ func newStage(t *testing.T, driver []string, limits raftlock.Limits) *stage {
 		api.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	s.url = server.URL
+	s.url, s.server = server.URL, server
 	return s
 }
 

@@ -129,7 +129,7 @@ func (m *Member) identify(w http.ResponseWriter, r *http.Request) (who guard.Cal
 		who.User, err = host.user()
 		isKnown = true
 	case m.certs.client != nil:
-		rules := m.certs.client.Config()
+		rules := m.certs.client.Recent()
 		who.Certificate, err = verifyClient(rules, r.TLS, w.Header(), &m.certs.verified)
 		m.certs.callers.Refused(who.From, err, time.Now())
 		isKnown = err == nil && rules.ClientAuth != tls.NoClientCert && len(r.TLS.PeerCertificates) > 0 // a callback may have checked it

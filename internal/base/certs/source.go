@@ -30,6 +30,7 @@ type Source struct {
 	reading  chan struct{}             // holds a token while the files are read; nil without files
 	began    atomic.Pointer[time.Time] // when that reading began; nil if there is none
 	readings atomic.Uint64             // how many have begun
+	seen     atomic.Pointer[time.Time] // when the last finished reading began; nil before the first
 
 	mu struct {
 		sync.Mutex
@@ -108,6 +109,21 @@ func (s *Source) fault() string {
 // must not change it.
 func (s *Source) Config() *tls.Config {
 	s.refresh()
+	return s.current()
+}
+
+// maxAge is how long after a change of the files Recent may still return the old configuration.
+const maxAge = time.Second
+
+// Recent is Config for a request on an open connection. All requests of a second share one reading of the files.
+func (s *Source) Recent() *tls.Config {
+	if seen := s.seen.Load(); seen == nil || time.Since(*seen) >= maxAge {
+		s.refresh()
+	}
+	return s.current()
+}
+
+func (s *Source) current() *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.config
@@ -138,7 +154,7 @@ func (s *Source) refresh() {
 	go func() {
 		defer close(done)
 		s.read()
-		s.began.Store(nil)
+		s.seen.Store(s.began.Swap(nil))
 		<-s.reading
 	}()
 	select {

@@ -304,3 +304,35 @@ func TestProgramLearnsThatTheServiceHasAnotherSecret(t *testing.T) {
 		}
 	})
 }
+
+func TestRequestsShareAReadingForASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		files := certtest.NewCA(t, "old").Files(t, certtest.Leaf{Name: "n1"})
+		source, _ := open(t, files)
+		old := source.Recent()
+		next, err := os.ReadFile(certtest.NewCA(t, "next").Files(t, certtest.Leaf{Name: "n1"}).CA)
+		if err == nil {
+			err = os.WriteFile(files.CA, next, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(time.Second - 1); source.Recent() != old {
+			t.Error("a request has read the files within a second")
+		}
+		time.Sleep(1)
+		release := make(chan struct{})
+		source.HoldCAs(release)
+		var requests sync.WaitGroup
+		for range 3 { // two arrive while the first one reads
+			requests.Go(func() {
+				if source.Recent().ClientCAs.Equal(old.ClientCAs) {
+					t.Error("a request trusts a CA that was retired a second ago")
+				}
+			})
+		}
+		synctest.Wait()
+		close(release)
+		requests.Wait()
+	})
+}

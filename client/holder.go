@@ -58,7 +58,8 @@ type holder struct {
 	fencedRuns atomic.Value // see grantinfo.Grant
 
 	spare  atomic.Pointer[repeatedRelease]
-	hedges hedgedRenewals // of renewWhenDue
+	hedges hedgedRenewals                // of renewNow
+	window atomic.Pointer[renewalWindow] // nil unless it belongs to a large set
 
 	mu struct {
 		sync.Mutex
@@ -100,6 +101,9 @@ func (l *holder) step(event func(s *lease.State, now clock.Mark)) error {
 	if wasHeld && over != errReleased {
 		l.reportLoss(over, diagnosis)
 	}
+	if wasHeld {
+		l.window.Load().leave(l, false)
+	}
 	return over
 }
 
@@ -121,6 +125,9 @@ func (l *holder) stepLocked(event func(s *lease.State, now clock.Mark)) {
 
 func (l *holder) noteExpiry() {
 	if l.mu.state.Phase > lease.Held && l.mu.over == nil {
+		if l.mu.failure == nil { // it may have waited for a place
+			l.mu.failure = l.window.Load().lastFailure()
+		}
 		l.mu.diagnosis = l.diagnose()
 		l.endLocked(expiredAfter(l.mu.diagnosis, l.mu.failure))
 	}

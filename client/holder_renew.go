@@ -40,6 +40,7 @@ func (l *holder) renew(ctx context.Context, ttl time.Duration) error {
 		l.end(fmt.Errorf("%w: %w", ErrLockLost, err))
 	}
 	l.noteRenewal(err)
+	l.window.Load().noteRenewal(l, err)
 	over := l.step(func(s *lease.State, now clock.Mark) {
 		if err != nil {
 			return
@@ -86,15 +87,24 @@ func (l *holder) hasEnded(lock *Lock) bool {
 	return lock != nil && !lock.ExpiresAt.IsZero() && !lock.ExpiresAt.After(l.clock.Now())
 }
 
-// renewWhenDue makes a renewal of the background, and plans the next. Between
-// renewals, a holder has no goroutine and no timer of its own.
+// renewWhenDue starts a renewal of the background, or has it wait for a place in the window of its
+// set. Between renewals, a holder has no goroutine and no timer of its own.
 func (l *holder) renewWhenDue() {
-	var ttl, limit time.Duration
+	var isDue bool
 	if l.step(func(s *lease.State, now clock.Mark) {
-		if !s.RenewAt.IsZero() { // otherwise a sleep has set the timer again while it fired
-			ttl, limit = s.StartRenewal(now)
+		if isDue = !s.RenewAt.IsZero(); isDue { // otherwise a sleep has set the timer again while it fired
+			s.StartRenewal(now) // this sets the alarm, which a lease also needs while it waits
 		}
-	}) != nil || ttl == 0 {
+	}) == nil && isDue && l.window.Load().enter(l) {
+		l.renewNow()
+	}
+}
+
+// renewNow makes a renewal of the background, and plans the next.
+func (l *holder) renewNow() {
+	var ttl, limit time.Duration
+	if l.step(func(s *lease.State, now clock.Mark) { ttl, limit = s.StartRenewal(now) }) != nil {
+		l.window.Load().leave(l, false) // it may have got its place after its end
 		return
 	}
 	delay := runqueue.Measure()

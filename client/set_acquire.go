@@ -36,6 +36,8 @@ type setAcquisition struct {
 	// grow in proportion to the set, however many of its locks are busy.
 	spareTries int
 	width      int // how many locks it tries at once
+
+	window *renewalWindow // nil if the whole set would fit into it
 }
 
 // takeAll takes the locks of a hold and starts their renewals. After an error it has
@@ -55,6 +57,9 @@ func (o *holdOptions) takeSet(ctx context.Context, c RaftLockClient, begun time.
 	wait, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	a := &setAcquisition{holdOptions: o, client: c, clock: clientenv.Clock(c), begun: begun, stop: stop, spareTries: 2 * len(o.names), width: maxCallsAtOnce}
+	if len(o.names) > narrowWindow {
+		a.window = newRenewalWindow()
+	}
 	var err error
 	guard(a.granted, func() { err = a.run(wait) })
 	if err != nil {
@@ -153,6 +158,9 @@ func (a *setAcquisition) try(ctx context.Context, names []string) error {
 
 func (a *setAcquisition) keep(leases ...*holder) {
 	holderSet(leases).onEnd(a.stop) // without these locks, the next ones are of no use
+	for _, l := range leases {
+		l.window.Store(a.window)
+	}
 	a.kept = append(a.kept, leases...)
 	a.spareTries += len(leases)
 }

@@ -32,6 +32,9 @@ const (
 	// guardedWindow replaces it with Authorize, which bounds what one caller can take. It is
 	// the least that gRPC allows.
 	guardedWindow = 64 << 10
+	// readBuffer is kept by each connection, and most are idle. It holds dozens of lock calls, and
+	// the rest of a larger frame is read past it. gRPC would take 32 KiB.
+	readBuffer = 4 << 10
 
 	// Callers in the field ping every 30 s, calls or not; more often than every
 	// minPing is abuse.
@@ -56,6 +59,7 @@ func NewServer(s *Service, config *tls.Config, options ...grpc.ServerOption) *gr
 		grpc.MaxRecvMsgSize(maxReceived),
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.ConnectionTimeout(opening),
+		grpc.ReadBufferSize(readBuffer),
 		grpc.StaticConnWindowSize(4 * window),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPing, PermitWithoutStream: true}),

@@ -32,8 +32,11 @@ func TestPagesNameCommandsAndFlagsThatExist(t *testing.T) {
 	root := rootCommand()
 	root.InitDefaultHelpCmd()
 	quoted, flags := regexp.MustCompile("`((?:raftlock |--)[^`\n]*)`"), regexp.MustCompile(`--([a-z][a-z-]*)`)
-	// These are of cobra, systemctl, docker and the Cloud SQL Auth Proxy.
-	foreign := map[string]bool{"help": true, "no-block": true, "network": true, "stop-timeout": true, "min-sigterm-delay": true, "max-sigterm-delay": true}
+	// These are of cobra, systemctl, docker, the Cloud SQL Auth Proxy and Atlas.
+	foreign := map[string]bool{
+		"help": true, "no-block": true, "network": true, "stop-timeout": true, "min-sigterm-delay": true, "max-sigterm-delay": true,
+		"allow-dirty": true, "exclude": true,
+	}
 	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages: %v", err)

@@ -12,15 +12,17 @@ import (
 	"github.com/raftlock/raftlock/schedule"
 )
 
-// RowsSchema is for PostgreSQL and SQLite. Times are seconds since 1970.
+// RowsSchema is for PostgreSQL and SQLite. All values of Rows share the table. Times are seconds since 1970.
 const RowsSchema = `
 CREATE TABLE row_jobs (
-	id         TEXT PRIMARY KEY,
+	job        TEXT NOT NULL,
+	id         TEXT NOT NULL,
 	expression TEXT NOT NULL,   -- empty for work that is due only once
 	due        BIGINT NOT NULL,
 	start_at   BIGINT NOT NULL, -- due, plus the row's delay or a backoff
-	failures   INTEGER NOT NULL DEFAULT 0);
-CREATE INDEX row_jobs_start_at ON row_jobs (start_at)`
+	failures   INTEGER NOT NULL DEFAULT 0,
+	PRIMARY KEY (job, id));
+CREATE INDEX row_jobs_start_at ON row_jobs (job, start_at)`
 
 // Rows is a job for each row of a table. The cluster knows only the job that sweeps the table,
 // so a row costs no lock, no goroutine and no memory while it is not due.
@@ -58,21 +60,22 @@ func (r Rows) SetOnce(ctx context.Context, id string, due time.Time) error {
 
 func (r Rows) store(ctx context.Context, id, expression string, due time.Time, delay time.Duration) error {
 	if len(r.fenceName(id)) > 256 {
-		return errors.New("the ID is too long: with the job's name, it may have 255 bytes")
+		return errors.New("the ID is too long: with the job's name, it may have 251 bytes")
 	}
-	_, err := r.DB.ExecContext(ctx, `INSERT INTO row_jobs (id, expression, due, start_at) VALUES ($1, $2, $3, $4)
-		ON CONFLICT (id) DO UPDATE SET expression = $2, due = $3, start_at = $4, failures = 0
-		WHERE row_jobs.expression <> $2 OR $2 = ''`, id, expression, due.Unix(), due.Add(delay).Unix())
+	_, err := r.DB.ExecContext(ctx, `INSERT INTO row_jobs (job, id, expression, due, start_at) VALUES ($1, $2, $3, $4, $5)
+		ON CONFLICT (job, id) DO UPDATE SET expression = $3, due = $4, start_at = $5, failures = 0
+		WHERE row_jobs.expression <> $3 OR $3 = ''`, r.Name, id, expression, due.Unix(), due.Add(delay).Unix())
 	return err
 }
 
 // Remove deletes a row. When it has returned, no work for that row commits.
 func (r Rows) Remove(ctx context.Context, id string) error {
-	_, err := r.DB.ExecContext(ctx, "DELETE FROM row_jobs WHERE id = $1", id)
+	_, err := r.DB.ExecContext(ctx, "DELETE FROM row_jobs WHERE job = $1 AND id = $2", r.Name, id)
 	return err
 }
 
-func (r Rows) fenceName(id string) string { return r.Name + "/" + id }
+// fenceName has no slash after the job's name, or Prune would delete the token of a lock such as "shop/digests/weekly".
+func (r Rows) fenceName(id string) string { return r.Name + ":row:" + id }
 
 // delay is the same on all instances, and for each due time.
 func (r Rows) delay(id string) time.Duration {

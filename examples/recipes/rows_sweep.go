@@ -55,7 +55,7 @@ func (r Rows) Sweep(ctx context.Context, _ time.Time, token int64) error {
 }
 
 func (r Rows) dueRows(ctx context.Context, now time.Time) (due []row, _ error) {
-	rows, err := r.DB.QueryContext(ctx, "SELECT id, expression, due, failures FROM row_jobs WHERE start_at <= $1 ORDER BY start_at LIMIT $2", now.Unix(), rowBatch)
+	rows, err := r.DB.QueryContext(ctx, "SELECT id, expression, due, failures FROM row_jobs WHERE job = $1 AND start_at <= $2 ORDER BY start_at LIMIT $3", r.Name, now.Unix(), rowBatch)
 	if err != nil {
 		return nil, err
 	}
@@ -94,10 +94,10 @@ func (r Rows) attempt(ctx context.Context, token int64, row row) (err error) {
 }
 
 // unchanged selects the row only if it still is as the sweep has read it.
-const unchanged = " WHERE id = $1 AND expression = $2 AND due = $3"
+const unchanged = " WHERE job = $1 AND id = $2 AND expression = $3 AND due = $4"
 
 func (r Rows) advance(ctx context.Context, tx *sql.Tx, row row) error {
-	query, args := "DELETE FROM row_jobs", []any{row.id, row.expression, row.due}
+	query, args := "DELETE FROM row_jobs", []any{r.Name, row.id, row.expression, row.due}
 	if row.expression != "" {
 		delay := r.delay(row.id)
 		after := max(row.due, time.Now().Add(-delay-rowCatchUp).Unix())
@@ -105,7 +105,7 @@ func (r Rows) advance(ctx context.Context, tx *sql.Tx, row row) error {
 		if err != nil {
 			return err
 		}
-		query, args = "UPDATE row_jobs SET due = $4, start_at = $5, failures = 0", append(args, next[0].Unix(), next[0].Add(delay).Unix())
+		query, args = "UPDATE row_jobs SET due = $5, start_at = $6, failures = 0", append(args, next[0].Unix(), next[0].Add(delay).Unix())
 	}
 	result, err := tx.ExecContext(ctx, query+unchanged, args...)
 	if err != nil {
@@ -122,7 +122,7 @@ func (r Rows) advance(ctx context.Context, tx *sql.Tx, row row) error {
 func (r Rows) backOff(ctx context.Context, token int64, row row, cause error) error {
 	retry := time.Now().Add(min(time.Minute<<min(row.failures, 6), time.Hour))
 	err := r.Fenced.Tx(ctx, r.Name, token, func(tx *sql.Tx) error {
-		_, err := tx.ExecContext(ctx, "UPDATE row_jobs SET start_at = $4, failures = failures + 1"+unchanged, row.id, row.expression, row.due, retry.Unix())
+		_, err := tx.ExecContext(ctx, "UPDATE row_jobs SET start_at = $5, failures = failures + 1"+unchanged, r.Name, row.id, row.expression, row.due, retry.Unix())
 		return err
 	})
 	if err == nil {

@@ -90,7 +90,7 @@ func TestLongRowsInProcesses(t *testing.T) {
 	}
 	first := time.Now().Unix() / every * every
 	last := first + (rounds-1)*every
-	s.exec(fmt.Sprintf("INSERT INTO row_jobs SELECT 'tenant-' || n, '@every %[1]ds', %[2]d, %[2]d + n %% %[1]d FROM generate_series(1, %[3]d) n", every, first, rows))
+	s.exec(fmt.Sprintf("INSERT INTO row_jobs SELECT 'shop/digests', 'tenant-' || n, '@every %[1]ds', %[2]d, %[2]d + n %% %[1]d FROM generate_series(1, %[3]d) n", every, first, rows))
 
 	s.await("SELECT count(*) / 2000 FROM digests")
 	old := slices.Collect(maps.Keys(s.running))

@@ -94,6 +94,7 @@ func checkRows(t *testing.T, d database) {
 	d.withDigests(t, "Spread", checkRowsSpread)
 	d.withDigests(t, "Failures", checkRowsThatFail)
 	d.withDigests(t, "Prune", checkRowsPrune)
+	d.withDigests(t, "TwoJobs", checkRowsOfTwoJobs)
 }
 
 func checkRowsOfTheGuide(t *testing.T, d *digests) {
@@ -200,7 +201,7 @@ func checkRowsThatFail(t *testing.T, d *digests) {
 }
 
 func checkRowsPrune(t *testing.T, d *digests) {
-	d.wantOnce("shop-digests/other", realToken, time.Now(), true)
+	d.wantOnce("shop-digests:row:other", realToken, time.Now(), true)
 	before := d.number("SELECT count(*) FROM raftlock_fences")
 	must(t, d.Set(d.ctx, "stays", "@daily"))
 	must(t, d.SetOnce(d.ctx, "once", time.Now()))
@@ -213,4 +214,27 @@ func checkRowsPrune(t *testing.T, d *digests) {
 	must(t, d.SetOnce(d.ctx, "once", time.Now()))
 	wantErr(t, d.Sweep(d.ctx, time.Now(), d.token-1), fence.ErrStale)
 	d.want("once", "00:00")
+}
+
+// The jobs have the same tenants, and one's name begins with the other's.
+func checkRowsOfTwoJobs(t *testing.T, d *digests) {
+	weekly := d.Rows
+	weekly.Name += "/weekly"
+	weekly.Work = func(ctx context.Context, tx *sql.Tx, id string, due time.Time) error {
+		return storeDigest(ctx, tx, "weekly-"+id, due)
+	}
+	for _, id := range []string{"a", "b"} {
+		must(t, d.Set(d.ctx, id, "@hourly"))
+		must(t, weekly.Set(d.ctx, id, "@hourly"))
+	}
+	must(t, weekly.SetOnce(d.ctx, "c", time.Now()))
+	must(t, d.Remove(d.ctx, "b"))
+	d.sweep(1, time.Hour)
+	must(t, weekly.Sweep(d.ctx, time.Now(), d.token+1))
+	for id, want := range map[string]string{"a": "01:00", "b": "", "c": "", "weekly-a": "01:00", "weekly-b": "01:00", "weekly-c": "00:00"} {
+		d.want(id, want)
+	}
+	must(t, d.Prune(d.ctx, time.Now().AddDate(0, 1, 0), 0))
+	d.wantRows("raftlock_fences_runs", 3)
+	wantErr(t, d.Fenced.Tx(d.ctx, weekly.Name, d.token, nothing), fence.ErrStale)
 }

@@ -112,12 +112,10 @@ func (c call) validate() error {
 		return fmt.Errorf("fence: name %.32q… is too long: it has %d bytes, want at most %d", c.name, len(c.name), maxName)
 	case !isValidName(c.name):
 		return fmt.Errorf("fence: invalid name %q: want 1 to %d bytes of UTF-8 without NUL", c.name, maxName)
-	case c.name == c.grant.Group: // the items would refuse each other's tokens
-		return fmt.Errorf("fence: %q is the name of the group, but the token is that of one item; pass %q, which group.ItemLock returns", c.name, c.grant.Locks[0])
 	case c.due != nil && (c.due.Unix() < 0 || c.due.After(time.Unix(0, math.MaxInt64))):
 		return fmt.Errorf("fence: invalid due time %v: want one between 1970 and 2262", *c.due)
 	}
-	return nil
+	return refuseGroup(c.name, c.grant)
 }
 
 func (c call) run(ctx context.Context, fn work) (committed bool, err error) {

@@ -122,3 +122,11 @@ func (e *StaleError) Unwrap() error { return ErrStale }
 func invalidToken(value string) error {
 	return fmt.Errorf("%w: got %.64q, want an integer from 1 to 9223372036854775807", ErrInvalidToken, value)
 }
+
+// refuseGroup refuses a group's name for the token of one item, because the items would make each other's tokens stale.
+func refuseGroup(name string, grant grantinfo.Grant) error {
+	if grant.Group == "" || name != grant.Group {
+		return nil
+	}
+	return fmt.Errorf("fence: %q is the name of the group, but the token is that of one item; pass %q, which group.ItemLock returns", name, grant.Locks[0])
+}

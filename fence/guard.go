@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+
+	"github.com/raftlock/raftlock/internal/base/grantinfo"
 )
 
 // A Guard records the highest fencing token that it has seen for each resource, and rejects lower
@@ -67,7 +69,12 @@ func (g *Guard) Admit(resource string, token, floor int64) error {
 //
 // Also use Do for reads on which a later write depends. The token stays recorded even if act fails
 // or panics. act must not call Do for the same resource, because that would deadlock.
+//
+// Under the context of an item of group.Spread, Do refuses the group's name. Pass group.ItemLock.
 func (g *Guard) Do(ctx context.Context, resource string, token int64, act func() error) error {
+	if err := refuseGroup(resource, grantinfo.Of(ctx, token)); err != nil {
+		return err
+	}
 	m, err := g.enter(resource, token)
 	if err != nil {
 		return err

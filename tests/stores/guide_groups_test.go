@@ -58,8 +58,11 @@ func TestItemsAreFencedAsInTheGuide(t *testing.T) {
 			for _, other := range []string{partition, "shop/row-" + partition} {
 				wantErr(t, fenced.Tx(ctx, other, token, nothing), nil)
 			}
+			var guard fence.Guard
+			act := func() error { return nil }
+			wantErr(t, guard.Do(ctx, group.ItemLock("shop", partition), token, act), nil)
 			_, once := fenced.Once(context.WithoutCancel(ctx), "shop", token, monday, s.never)
-			for _, err := range []error{once, fenced.Tx(ctx, "shop", token, s.never), fenced.And("shop").Tx(ctx, partition, token, s.never)} {
+			for _, err := range []error{once, guard.Do(ctx, "shop", token, act), fenced.Tx(ctx, "shop", token, s.never), fenced.And("shop").Tx(ctx, partition, token, s.never)} {
 				if err == nil || !strings.Contains(err.Error(), `pass "shop:group:item:`+partition) {
 					t.Errorf("with the group's name, item %s gets %v", partition, err)
 				}

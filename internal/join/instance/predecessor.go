@@ -15,8 +15,12 @@ import (
 	"github.com/raftlock/raftlock/pb"
 )
 
-// releasesAtOnce lets the releases of many items share their commits.
-const releasesAtOnce = 64
+const (
+	// releasesAtOnce lets the releases of many items share their commits.
+	releasesAtOnce = 64
+	// groupEvents is how many locks of instances and items reach the history. More would push other events out.
+	groupEvents = 10
+)
 
 // A Life proves the end of one process to the next one in its place, unless it was erased.
 // Its methods are not called concurrently, and do nothing after the first Erase or Close.
@@ -74,7 +78,8 @@ type succession struct {
 	roles []string // as a leader, or as an instance of a group
 	items []string
 
-	releasedItems atomic.Int64
+	releasedItems    atomic.Int64 // since the last line in the log
+	releasedInGroups atomic.Int64
 }
 
 // run reports whether nothing is left. A waiter of the process may be granted next, so it lasts while one is queued.
@@ -151,7 +156,7 @@ func (s *succession) release(ctx context.Context, name string) (done bool) {
 	return !s.waitsFor(lock)
 }
 
-// tell only counts the release of an item, because thousands would flood the log.
+// tell writes to the log and the history. For the log, it only counts items, because there may be thousands.
 func (s *succession) tell(ctx context.Context, lock *client.LockInfo) {
 	switch {
 	case grouprecord.IsItemLock(lock.LockID):
@@ -160,6 +165,8 @@ func (s *succession) tell(ctx context.Context, lock *client.LockInfo) {
 		s.in.log.Info("removed an instance whose process has ended from its group", "group", grouprecord.GroupOf(lock.LockID), "id", grouprecord.IDOf(lock))
 	default:
 		s.in.log.Info("released the lock of a leader whose process has ended", "lock", lock.LockID, "holder", lock.OwnerID, "token", lock.Version)
+	}
+	if !grouprecord.IsRecord(lock) || s.releasedInGroups.Add(1) <= groupEvents {
 		loss := &pb.Loss{ReleasedLockId: lock.LockID, Holder: lock.OwnerID, Token: lock.Version}
 		_ = s.in.Backend().Report(ctx, &pb.ReportRequest{Losses: []*pb.Loss{loss}}) // the history is best effort
 	}

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"errors"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
+	"github.com/raftlock/raftlock/internal/grouprecord"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -86,6 +88,32 @@ func TestSuccessorReleasesOnlyTheLeadsOfItsPredecessor(t *testing.T) {
 		s.check(err)
 		if got := owners(); got[3] != "" || dead.end.Load() != "erased" {
 			t.Errorf("after its waiter's turn, the owners are %q, and its life is %v", got, dead.end.Load())
+		}
+	})
+}
+
+func TestHistoryShowsSomeItemsOfAPredecessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		locks := s.found("a", "b", "c")[0].Client()
+		for i := range 3 * groupEvents {
+			_, err := locks.Acquire(t.Context(), &client.AcquireRequest{
+				LockID: grouprecord.ItemLock("g", strconv.Itoa(i)), ClientID: "host-DEAD1", TTL: time.Hour, Metadata: grouprecord.Holder{ID: "d"}.Encode(),
+			})
+			s.check(err)
+		}
+		s.start("d", func(c *Config) { c.Predecessors = []Life{&memoryLife{id: "DEAD"}} })
+		time.Sleep(5 * time.Second)
+		history, err := diagnostics.Of(locks).GetHistory(t.Context())
+		s.check(err)
+		shown := 0
+		for _, e := range history.Events {
+			if e.Kind == pb.Event_RELEASE_AT_RESTART && grouprecord.IsItemLock(e.LockId) {
+				shown++
+			}
+		}
+		if shown != groupEvents {
+			t.Errorf("the history shows %d items: %v", shown, history.Events)
 		}
 	})
 }

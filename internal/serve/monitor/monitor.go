@@ -69,7 +69,7 @@ func (m *Monitor) Report(req *pb.ReportRequest) {
 		if lock := loss.GetReleasedLockId(); lock != "" {
 			m.Publish(&pb.Event{
 				Kind: pb.Event_RELEASE_AT_RESTART, LockId: lock, Holder: loss.GetHolder(), Token: loss.GetToken(),
-				Reason: "the leader's process had died, and the instance that started in its place released the lock",
+				Reason: "the holder's process had died, and the instance that started in its place released the lock",
 			})
 			continue
 		}

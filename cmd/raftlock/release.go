@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/base/quote"
 )
 
 func releaseCommand() *cobra.Command {
@@ -60,7 +61,7 @@ type releasing struct {
 func (r *releasing) run(cmd *cobra.Command, args []string) (err error) {
 	own := r.clientID != "" && r.token != 0
 	if !own && !r.force {
-		return exit.Misuse("identify the holder with --client-id and --token (see `raftlock get %s`), or pass --force to release the lock whoever holds it", args[0])
+		return exit.Misuse("identify the holder with --client-id and --token (see `%s`), or pass --force to release the lock whoever holds it", quote.Command("get", "", args[0]))
 	}
 	if r.reason != "" && !r.force {
 		return exit.Misuse("--reason needs --force")
@@ -180,7 +181,7 @@ func refusedRelease(name, holder string, err error) error {
 	case errors.Is(err, client.ErrNotLockOwner) && e.Details["last_version"] != "":
 		return fmt.Errorf("nobody holds the lock %s any more", name)
 	case errors.Is(err, client.ErrNotLockOwner):
-		return fmt.Errorf("%s does not hold the lock %s; `raftlock get %s` shows who does", holder, name, name)
+		return fmt.Errorf("%s does not hold the lock %s; `%s` shows who does", holder, name, quote.Command("get", "", name))
 	}
 	return connect.Explain(err)
 }

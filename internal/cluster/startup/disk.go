@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/quote"
 	"github.com/raftlock/raftlock/internal/model/codec"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/membership"
@@ -304,8 +305,8 @@ func howToGrow(self string, wanted map[string]string, present []string) string {
 	if len(more) == 0 || slices.Contains(more, self) {
 		return ""
 	}
-	return fmt.Sprintf(". If %s was removed, take it out of InitialCluster. To add %s: start this member with InitialCluster %s, run `raftlock member add %s %s` (Node.AddMember), and start %s. Add one member after the other",
-		more[0], more[0], strings.Join(stay, ","), more[0], wanted[more[0]], more[0])
+	return fmt.Sprintf(". If %s was removed, take it out of InitialCluster. To add %s: start this member with InitialCluster %s, run `%s` (Node.AddMember), and start %s. Add one member after the other",
+		more[0], more[0], strings.Join(stay, ","), quote.Command("member add", "", more[0], wanted[more[0]]), more[0])
 }
 
 // firstNames are the names in InitialCluster at the member's first start.

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/raftlock/raftlock/internal/base/quote"
 	"github.com/raftlock/raftlock/internal/model/frame"
 	"github.com/raftlock/raftlock/internal/model/membership"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
@@ -308,8 +309,8 @@ var ErrSplit = fmt.Errorf("%w, but that of a second one", membership.ErrDiskLost
 // whichever side finds out.
 func diskLostRemedy(name string) string {
 	return fmt.Sprintf("restore that directory, or call ReplaceMember(%q) on a running member "+
-		"(raftlock member replace %s) and restart this one with an empty data directory; "+
-		"if the quorum is permanently lost, use raftlock recover instead (docs/guides/disasters.md)", name, name)
+		"(%s) and restart this one with an empty data directory; "+
+		"if the quorum is permanently lost, use raftlock recover instead (docs/guides/disasters.md)", name, quote.Command("member replace", "", name))
 }
 
 // anotherDirectory says of the first start that a disk was lost in it, see isVoid.

@@ -158,7 +158,7 @@ func (j *job) attempt(run *callctx.Run, h *Held, fn func(context.Context, int64)
 		return withLoss(withLoss(err, h.ctx.ended()), h.set.loss()) // nil may mean "stopped halfway"
 	}
 	if err := j.record(h); err != nil {
-		return fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", name, err)
+		return &failure.Unrecorded{Job: name, Err: err}
 	}
 	return nil
 }

@@ -37,7 +37,9 @@ func (a *API[E, V]) Of(op string, f *Failure) E {
 	default:
 		err = a.join(f)
 	}
-	return a.NewError(op, err, f.Code, f.PublicDetails())
+	details := f.PublicDetails()
+	delete(details, detailExplained)
+	return a.NewError(op, err, f.Code, details)
 }
 
 // join returns all errors that f stands for, as one.
@@ -55,6 +57,9 @@ func (a *API[E, V]) join(f *Failure) error {
 	}
 	if f.Cause != nil && !errors.Is(err, f.Cause) {
 		err = fmt.Errorf("%w: %w", err, f.Cause)
+	}
+	if f.Answered && f.Code == pb.ErrorCode_UNAVAILABLE {
+		err = MarkAnswered(err)
 	}
 	if errors.Is(f.Cause, context.Canceled) {
 		return cancelled{err, a.FromCode(pb.ErrorCode_UNAVAILABLE)}
@@ -83,7 +88,7 @@ func (a *API[E, V]) reason(f *Failure) error {
 		return fmt.Errorf("%w: %w", err, a.Overloaded)
 	}
 	reason := f.Reason
-	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Code == pb.ErrorCode_WAIT_QUEUE_FULL || f.Details[DetailRecovery]+f.Details[DetailRecordedTTL]+f.Details[detailPublicArbiter] != "" {
+	if f.Code == pb.ErrorCode_RATE_LIMITED || f.Code == pb.ErrorCode_WAIT_QUEUE_FULL || f.Details[detailExplained] != "" {
 		reason = a.ReasonOf(f) // these may come from the leader, and a Reason does not travel
 	}
 	if field := f.Details["field"]; field != "" {

@@ -62,6 +62,7 @@ type Failure struct {
 
 	Final        bool   // the cluster has decided, and no retry could change that
 	Sent         bool   // a member may have received the attempt
+	Answered     bool   // a member has sent it, or the failure of another endpoint in the same round
 	Arrived      bool   // it has reached the table, so it cannot overtake its retry
 	Closed       bool   // the member in this process is closed
 	ClientClosed bool   // the client is closed
@@ -75,10 +76,13 @@ func New(code pb.ErrorCode, outcome Outcome, format string, args ...any) *Failur
 	return &Failure{Code: code, Outcome: outcome, Message: fmt.Sprintf(format, args...), Details: map[string]string{}}
 }
 
-// Explained is New for a failure whose message is part of the caller's error.
+// detailExplained marks the failures of Explained between members. Callers do not see it.
+const detailExplained = "explained"
+
+// Explained is New for a failure whose message is part of the caller's error, also at another member.
 func Explained(code pb.ErrorCode, outcome Outcome, format string, args ...any) *Failure {
 	f := New(code, outcome, format, args...)
-	f.Reason = f.Message
+	f.Reason, f.Details[detailExplained] = f.Message, "true"
 	return f
 }
 

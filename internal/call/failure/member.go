@@ -45,7 +45,7 @@ const DetailRecovery = "recovery"
 // Paused is the refusal of a new grant by a cluster that was recovered.
 func Paused(left time.Duration) *Failure {
 	left = (left + time.Second - 1).Truncate(time.Second)
-	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the cluster was recovered or is new, and grants nothing for another %v", left)
+	f := Explained(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the cluster was recovered or is new, and grants nothing for another %v", left)
 	f.Details[DetailRecovery] = left.String()
 	return f
 }
@@ -63,7 +63,7 @@ const DetailRecordedTTL = "recorded_ttl"
 
 // UnrecordedTTL refuses a call whose TTL is longer than the arbiter knows of.
 func UnrecordedTTL(recorded time.Duration) *Failure {
-	f := New(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the arbiter is unavailable, and must record a TTL above %v before its first use", recorded)
+	f := Explained(pb.ErrorCode_UNAVAILABLE, OutcomeNotProposed, "the arbiter is unavailable, and must record a TTL above %v before its first use", recorded)
 	f.Details[DetailRecordedTTL] = recorded.String()
 	return f
 }
@@ -74,15 +74,9 @@ func NoRoomForWork(limit int) *Failure {
 		"its limit is %d KiB, compressed; use shorter periods, fewer jobs, or a SQL arbiter, which has no such limit", limit>>10)
 }
 
-// detailPublicArbiter marks PublicArbiter, so that its cure reaches callers at other instances.
-const detailPublicArbiter = "public_arbiter"
-
 // PublicArbiter refuses Once, whose name would stand in a record that anybody may read.
-var PublicArbiter = &Failure{
-	Code: pb.ErrorCode_PERMISSION_DENIED, Outcome: OutcomeRefused, Details: map[string]string{detailPublicArbiter: "true"},
-	Message: "anybody may read the arbiter's record, which would show the names of Once: " +
-		"deny anonymous reads of the arbiter's key in the bucket's policy, and then restart the instances",
-}
+var PublicArbiter = Explained(pb.ErrorCode_PERMISSION_DENIED, OutcomeRefused, "anybody may read the arbiter's record, which would show the names of Once: "+
+	"deny anonymous reads of the arbiter's key in the bucket's policy, and then restart the instances")
 
 // Why a membership request is refused. It stands in the details, under DetailChange.
 const (

@@ -75,7 +75,7 @@ func unanswered(code pb.ErrorCode, sent bool, why string) *failure.Failure {
 // failureOfDetail is what a member's ErrorDetail means. In an answer, as opposed to a
 // gRPC status, a TIMEOUT is that of a wait.
 func failureOfDetail(d *pb.ErrorDetail, inAnswer bool) *failure.Failure {
-	f := &failure.Failure{Code: d.GetCode(), Message: input.Printable(d.GetMessage(), 4*maxShown), Sent: true}
+	f := &failure.Failure{Code: d.GetCode(), Message: input.Printable(d.GetMessage(), 4*maxShown), Sent: true, Answered: true}
 	f.SetPublicDetails(d.GetDetails())
 	f.Final = failure.IsRefusal(f.Code) || f.Code == pb.ErrorCode_INVALID_ARGUMENT || inAnswer && f.Code == pb.ErrorCode_TIMEOUT
 	if f.Final || f.Outcome != failure.OutcomeRefused {

@@ -29,7 +29,10 @@ type routeState struct {
 }
 
 // reason is why the attempts at some endpoints failed.
-type reason struct{ where, why string }
+type reason struct {
+	where, why string
+	answered   bool // by a member
+}
 
 // choose begins a round, unless one is under way. It returns false if the call is over.
 func (x *exchange) choose(ctx context.Context) bool {
@@ -154,7 +157,7 @@ func (x *exchange) noteFailure(f *failure.Failure) {
 		s.reasons[i].where += ", " + s.at.String()
 		return
 	}
-	s.reasons = append(s.reasons, reason{s.at.String(), why})
+	s.reasons = append(s.reasons, reason{s.at.String(), why, f.Answered})
 }
 
 func (s *routeState) describeRound() string {

@@ -26,7 +26,7 @@ func Explain(err error) error {
 	case NotAdmitted(err): // an unknown outcome makes it ErrUnavailable, too
 	case errors.Is(err, client.ErrClusterReplaced), IsHeldBack(err):
 		return exit.New(exit.NoCluster, errors.New(Reason(err)))
-	case errors.Is(err, client.ErrUnavailable) && notServing.MatchString(Reason(err)):
+	case errors.Is(err, client.ErrUnavailable) && failure.WasAnswered(err): // the answer has its own advice
 		return exit.New(exit.NoCluster, errors.New("the cluster is not serving: "+Reason(err)))
 	case errors.Is(err, client.ErrUnavailable):
 		return exit.New(exit.NoCluster, unreached{"no member can be reached: " + Reason(err), "; check --endpoints, and that a quorum of the members is running"})
@@ -37,10 +37,6 @@ func Explain(err error) error {
 	}
 	return errors.New(Reason(err))
 }
-
-// notServing matches the answers of an instance that was reached, but has no working cluster. They
-// include their own advice. Their code is that of a failed connection, so only the text tells them apart.
-var notServing = regexp.MustCompile(`no cluster was found|to restore the quorum|a recovery has begun|TLS with other instances fails`)
 
 // noAnswer is the error of a call that has run out of time. A member may hang, or wait for a leader.
 func noAnswer(why string) error {

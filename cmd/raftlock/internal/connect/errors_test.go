@@ -76,3 +76,27 @@ func TestExplainNamesALostQuorum(t *testing.T) {
 		}
 	})
 }
+
+func TestExplainBlamesTheEndpointsOnlyIfNoneAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := testcluster.DeployWithArbiter(t, 3)
+		locks, voters := d.Dial(), d.Settle()
+		explain := func() string {
+			_, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "c"})
+			return Explain(err).Error()
+		}
+		d.Kill(voters...)
+		if said := explain(); !strings.Contains(said, "--endpoints") {
+			t.Errorf("without an instance, it says %s", said)
+		}
+		d.Arbiter().Down()
+		d.Start("")
+		for _, want := range []string{"cannot use the arbiter", "takes over in"} {
+			time.Sleep(15 * time.Second)
+			if said := explain(); !strings.HasPrefix(said, "the cluster is not serving: ") || !strings.Contains(said, want) || strings.Contains(said, "--endpoints") {
+				t.Errorf("it says %s, want %q", said, want)
+			}
+			d.Arbiter().Heal()
+		}
+	})
+}

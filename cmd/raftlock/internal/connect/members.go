@@ -19,6 +19,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
 	"github.com/raftlock/raftlock/pb"
 )
@@ -278,6 +279,7 @@ type failedAttempts struct {
 	closed   int  // endpoints without the service
 	noLeader bool // one of them has answered that it knows no leader
 	silent   bool // one of them has not answered in time: it may wait for a leader
+	answered bool // one of them is a member
 }
 
 func (f *failedAttempts) add(endpoint string, a *attempt) {
@@ -287,7 +289,7 @@ func (f *failedAttempts) add(endpoint string, a *attempt) {
 		why = "the membership API is disabled"
 	}
 	f.reasons = append(f.reasons, endpoint+": "+why)
-	f.silent = f.silent || a.silent
+	f.silent, f.answered = f.silent || a.silent, f.answered || errorDetail(a.said) != nil
 	f.noLeader = f.noLeader || errorDetail(a.said).GetCode() == pb.ErrorCode_NO_LEADER
 }
 
@@ -307,5 +309,9 @@ func (f *failedAttempts) noEndpoint() error {
 	if f.closed > 0 {
 		return exit.New(exit.NoCluster, fmt.Errorf("the request failed on all endpoints: %s; %s", Reason(errors.New(text)), advice))
 	}
-	return Explain(fmt.Errorf("%w: %s", client.ErrUnavailable, text))
+	err := fmt.Errorf("%w: %s", client.ErrUnavailable, text)
+	if f.answered {
+		err = failure.MarkAnswered(err)
+	}
+	return Explain(err)
 }

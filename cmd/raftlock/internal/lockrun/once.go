@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/signal"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -18,7 +17,10 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/base/quote"
 	"github.com/raftlock/raftlock/internal/call/callctx"
+	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/call/input"
 )
 
 // longestOutage is how long once waits for the cluster without --wait. That outlasts a takeover.
@@ -188,8 +190,8 @@ func (o *Once) call(ctx context.Context, locks *witness, turns chan<- *jobRun) e
 
 func (o *Once) warnOfOtherPeriod(recorded string) {
 	o.warn("warning: the job %[1]s with --every %[2]v was skipped, because a job with a period of %[3]s has succeeded under that name; "+
-		"give each job its own name, and share a lock with --and; if you have changed --every, wait, or run: raftlock release %[1]s:done --force",
-		o.name, o.every, recorded)
+		"give each job its own name, and share a lock with --and; if you have changed --every, wait, or run: %[4]s",
+		o.name, o.every, recorded, quote.Command("release", "--force", o.name+input.DoneSuffix))
 }
 
 // outlastOutage repeats a call that has not reached the cluster, unless --try or --wait sets its limit.
@@ -256,9 +258,10 @@ func (o *Once) runTurn(s *invocation, t *jobRun, requests stopRequests, finished
 func (o *Once) succeeded(w *witness, result supervise.Result, unrecorded error) error {
 	counts := ", but the job counts as done"
 	if unrecorded != nil {
-		const outcome = "succeeded, but that could not be recorded, so it may run again: "
-		why := strings.TrimPrefix(connect.Reason(unrecorded), fmt.Sprintf("job %q %s", o.name, outcome)) // Once says it, too
-		o.warn("the job %s has %s%s", o.name, outcome, why)
+		if e, ok := errors.AsType[*failure.Unrecorded](unrecorded); ok {
+			unrecorded = e.Err
+		}
+		o.warn("the job %s has succeeded, but that could not be recorded, so it may run again: %s", o.name, connect.Reason(unrecorded))
 		counts = ""
 	}
 	if w.takenAway() {

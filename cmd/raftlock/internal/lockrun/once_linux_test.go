@@ -12,15 +12,24 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/supervise"
+	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
 // The hold expires while Once tries to record. The error of Once has the warning's sentence, too.
 func TestOnceWarnsOnceOfAMissingRecord(t *testing.T) {
 	var log strings.Builder
 	o := &Once{Lock: Lock{name: "job", log: &log}}
-	unrecorded := fmt.Errorf("job %q succeeded, but that could not be recorded, so it may run again: %w", o.name, client.ErrLockLost)
+	unrecorded := &failure.Unrecorded{Job: o.name, Err: client.ErrLockLost}
 	if err := o.succeeded(newWitness(nil, time.Second), supervise.Result{}, unrecorded); err != nil || strings.Count(log.String(), "may run again") != 1 {
 		t.Errorf("%v: %s", err, &log)
+	}
+}
+
+func TestOnceOffersACommandThatQuotesTheJob(t *testing.T) {
+	var log strings.Builder
+	o := &Once{Lock: Lock{name: "nightly report", log: &log}}
+	if o.warnOfOtherPeriod("24h"); !strings.Contains(log.String(), "run: raftlock release 'nightly report:done' --force") {
+		t.Error(&log)
 	}
 }
 

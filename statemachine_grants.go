@@ -168,7 +168,7 @@ func (t *table) endGrant(l *openLock, g *lockRecord, how fsm.EndKind, due comman
 		held = max(0, held-int64(t.now-due)/1000)
 	}
 	t.endedGrants = append(t.endedGrants, fsm.End{
-		Lock: l.id, Owner: g.owner, Token: g.version, Held: held, How: how,
+		Lock: l.id, Owner: g.owner, Token: g.version, Held: held, How: how, Caller: fsm.CallerOf(g.options.pairs()),
 		Unclaimed: g.flags&lockUnclaimed != 0, AwaitedShare: l.waiters > 0 && l.shared(),
 	})
 	t.ended++

@@ -239,7 +239,7 @@ func (t waiterTree) firstViews(lock string, limit int, shown func(client string)
 			Client: w.client, Request: w.request, Number: w.number, Claim: w.claim,
 			Version: w.version, Joined: w.joined, Timeout: w.timeout,
 			Priority: w.priority, Position: position, Share: w.options.requestedShare(), Standby: fsm.ExpectsStandbys(w.options.pairs()),
-			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0,
+			Enqueued: w.flags&waiterEnqueued != 0, Detached: w.flags&waiterDetached != 0, Caller: fsm.CallerOf(w.options.pairs()),
 		})
 		return len(vs) < limit
 	})

@@ -89,7 +89,7 @@ var addedFields = map[string][]string{
 	"GetLockInfoRequest": {"Version int64"},
 	"Lock":               {"Floor int64"},
 	"LockInfo":           {"HolderCount int32", "Holders []*HolderInfo"},
-	"WaiterInfo":         {"Weight int32", "Limit int32", "NoStandby bool"},
+	"WaiterInfo":         {"Weight int32", "Limit int32", "NoStandby bool", "Caller string"},
 }
 
 func TestExportedNamesAreTheIntendedOnes(t *testing.T) {

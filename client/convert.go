@@ -65,6 +65,7 @@ func infoOf(l *pb.LockInfo, sent time.Time) *LockInfo {
 			Weight:     max(w.GetWeight(), 1),
 			Limit:      max(w.GetLimit(), 1),
 			NoStandby:  w.GetNoStandby(),
+			Caller:     w.GetCaller(),
 		})
 	}
 	for _, h := range l.GetHolders() {
@@ -151,7 +152,7 @@ func membersOf(members []*pb.MemberStatus) (list []*MemberStatus) {
 		list = append(list, &MemberStatus{
 			Name: m.GetName(), Role: m.GetRole(), Answers: m.GetAnswers(), Problem: m.GetProblem(), Warnings: m.GetWarnings(),
 			LagKnown: m.GetLagKnown(), Lag: m.GetLag(), DiskLatency: m.GetDiskLatency().AsDuration(), Version: m.GetVersion(),
-			Conditions: conditionsOf(m.GetConditions()),
+			Conditions: conditionsOf(m.GetConditions()), WarningKinds: m.GetWarningKinds(),
 		})
 	}
 	return list
@@ -165,6 +166,7 @@ func conditionsOf(c *pb.Conditions) *Conditions {
 		TwoClusters: c.GetTwoClusters(), PendingChange: c.GetPendingChange(), ArbiterFailure: c.GetArbiterFailure(),
 		MandateLeft: c.GetMandateLeft().AsDuration(), Paired: c.GetPaired(),
 		Transition: c.GetTransition(), PlannedChange: c.GetPlannedChange(), TakeoverIn: c.GetTakeoverIn().AsDuration(),
+		ProblemKind: c.GetProblemKind(),
 	}
 }
 

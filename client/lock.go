@@ -130,6 +130,9 @@ type WaiterInfo struct {
 	// NoStandby marks a caller that waits behind a leader, a job or a group, and is none of their
 	// standbys.
 	NoStandby bool
+
+	// Caller is the identity and address of a waiter that has asked over HTTP.
+	Caller string
 }
 
 // LockFilter selects the locks that match all of its non-zero fields. The zero filter selects all

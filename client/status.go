@@ -51,6 +51,10 @@ type MemberStatus struct {
 
 	// Conditions is what the warnings say about the cluster, for programs. It may be nil.
 	Conditions *Conditions
+
+	// WarningKinds maps some of Warnings to their kinds, for programs: "arbiter_failure", "takeover_countdown",
+	// "pending_change", "last_change", "few_voters", "takeover" or "long_ttls". Later versions may add kinds.
+	WarningKinds map[string]string
 }
 
 // Conditions is what an instance with Join or an arbiter has found out about its cluster. Fixed
@@ -80,6 +84,10 @@ type Conditions struct {
 
 	// TakeoverIn is how long the instance still waits before it takes the cluster over, or 0.
 	TakeoverIn time.Duration
+
+	// ProblemKind is the kind of the reason why the instance has no cluster, if that has one. See
+	// [MemberStatus.WarningKinds].
+	ProblemKind string
 }
 
 // RaftStatus is one member's raft state. It can differ between members because of replication lag.

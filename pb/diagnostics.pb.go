@@ -422,7 +422,9 @@ type Contention struct {
 	// The total wait in each of 60 minutes. The last is the minute of `until`.
 	WaitSeconds []float32 `protobuf:"fixed32,9,rep,packed,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
 	// Only between members: the row is about this minute alone, counted from 1970.
-	Minute        int64 `protobuf:"varint,10,opt,name=minute,proto3" json:"minute,omitempty"`
+	Minute int64 `protobuf:"varint,10,opt,name=minute,proto3" json:"minute,omitempty"`
+	// How many waits have ended in each of the last 11 minutes. The last is the minute of `until`.
+	RecentWaits   []int64 `protobuf:"varint,100,rep,packed,name=recent_waits,json=recentWaits,proto3" json:"recent_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -527,6 +529,13 @@ func (x *Contention) GetMinute() int64 {
 	return 0
 }
 
+func (x *Contention) GetRecentWaits() []int64 {
+	if x != nil {
+		return x.RecentWaits
+	}
+	return nil
+}
+
 type Event struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Event_Kind             `protobuf:"varint,1,opt,name=kind,proto3,enum=raftlock.Event_Kind" json:"kind,omitempty"`
@@ -541,7 +550,11 @@ type Event struct {
 	// How many earlier expiries of the same process were dropped, and are only counted here.
 	Dropped int64 `protobuf:"varint,8,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// What the reason of an expiry says, for programs.
-	Cause         Event_Cause `protobuf:"varint,9,opt,name=cause,proto3,enum=raftlock.Event_Cause" json:"cause,omitempty"`
+	Cause Event_Cause `protobuf:"varint,9,opt,name=cause,proto3,enum=raftlock.Event_Cause" json:"cause,omitempty"`
+	// The identity and address of an expired holder that had asked over HTTP.
+	Caller string `protobuf:"bytes,100,opt,name=caller,proto3" json:"caller,omitempty"`
+	// The name of the instance that is lost.
+	Instance      string `protobuf:"bytes,101,opt,name=instance,proto3" json:"instance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -637,6 +650,20 @@ func (x *Event) GetCause() Event_Cause {
 		return x.Cause
 	}
 	return Event_CAUSE_UNSPECIFIED
+}
+
+func (x *Event) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
+}
+
+func (x *Event) GetInstance() string {
+	if x != nil {
+		return x.Instance
+	}
+	return ""
 }
 
 // Deadlock is a set of holders that wait for each other.
@@ -1054,7 +1081,7 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x17\n" +
 	"\agave_up\x18\x05 \x01(\x03R\x06gaveUp\x12\x18\n" +
 	"\acallers\x18\x06 \x03(\tR\acallers\x12\x1c\n" +
-	"\texclusive\x18\a \x01(\bR\texclusive\"\x8e\x03\n" +
+	"\texclusive\x18\a \x01(\bR\texclusive\"\xb1\x03\n" +
 	"\n" +
 	"Contention\x12\x17\n" +
 	"\alock_id\x18\x01 \x01(\tR\x06lockId\x12\x14\n" +
@@ -1068,7 +1095,8 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x0elongest_holder\x18\b \x01(\tR\rlongestHolder\x12!\n" +
 	"\fwait_seconds\x18\t \x03(\x02R\vwaitSeconds\x12\x16\n" +
 	"\x06minute\x18\n" +
-	" \x01(\x03R\x06minute\"\xf3\x04\n" +
+	" \x01(\x03R\x06minute\x12!\n" +
+	"\frecent_waits\x18d \x03(\x03R\vrecentWaits\"\xa7\x05\n" +
 	"\x05Event\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.raftlock.Event.KindR\x04kind\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
@@ -1078,7 +1106,9 @@ const file_pb_diagnostics_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12.\n" +
 	"\bdeadlock\x18\a \x01(\v2\x12.raftlock.DeadlockR\bdeadlock\x12\x18\n" +
 	"\adropped\x18\b \x01(\x03R\adropped\x12+\n" +
-	"\x05cause\x18\t \x01(\x0e2\x15.raftlock.Event.CauseR\x05cause\"\x96\x01\n" +
+	"\x05cause\x18\t \x01(\x0e2\x15.raftlock.Event.CauseR\x05cause\x12\x16\n" +
+	"\x06caller\x18d \x01(\tR\x06caller\x12\x1a\n" +
+	"\binstance\x18e \x01(\tR\binstance\"\x96\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +

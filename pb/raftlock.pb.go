@@ -1690,7 +1690,10 @@ type MemberStatus struct {
 	// Its version of raftlock.
 	Version string `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
 	// What its warnings say about the cluster, for programs.
-	Conditions    *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	Conditions *Conditions `protobuf:"bytes,100,opt,name=conditions,proto3" json:"conditions,omitempty"`
+	// Maps some of `warnings` to their kinds, for programs: "arbiter_failure", "takeover_countdown",
+	// "pending_change", "last_change", "few_voters", "takeover" or "long_ttls". Later versions may add kinds.
+	WarningKinds  map[string]string `protobuf:"bytes,101,rep,name=warning_kinds,json=warningKinds,proto3" json:"warning_kinds,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1795,6 +1798,13 @@ func (x *MemberStatus) GetConditions() *Conditions {
 	return nil
 }
 
+func (x *MemberStatus) GetWarningKinds() map[string]string {
+	if x != nil {
+		return x.WarningKinds
+	}
+	return nil
+}
+
 // Conditions is what an instance with Join or an arbiter has found out about its cluster. Fixed
 // members send none. The texts are for people, and may change.
 type Conditions struct {
@@ -1814,7 +1824,9 @@ type Conditions struct {
 	// Set by the leader while its change of the voters is planned and recent. It names the instance concerned.
 	PlannedChange string `protobuf:"bytes,7,opt,name=planned_change,json=plannedChange,proto3" json:"planned_change,omitempty"`
 	// How long the instance still waits before it takes the cluster over. Zero if it does not count down.
-	TakeoverIn    *durationpb.Duration `protobuf:"bytes,8,opt,name=takeover_in,json=takeoverIn,proto3" json:"takeover_in,omitempty"`
+	TakeoverIn *durationpb.Duration `protobuf:"bytes,8,opt,name=takeover_in,json=takeoverIn,proto3" json:"takeover_in,omitempty"`
+	// The kind of the reason why the instance has no cluster, if that has one. See `MemberStatus.warning_kinds`.
+	ProblemKind   string `protobuf:"bytes,100,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1903,6 +1915,13 @@ func (x *Conditions) GetTakeoverIn() *durationpb.Duration {
 		return x.TakeoverIn
 	}
 	return nil
+}
+
+func (x *Conditions) GetProblemKind() string {
+	if x != nil {
+		return x.ProblemKind
+	}
+	return ""
 }
 
 // HealthRequest asks a member whether it can serve.
@@ -2584,7 +2603,9 @@ type WaiterInfo struct {
 	// The maximum total weight of all holders that it accepts; 0 means 1.
 	Limit int32 `protobuf:"varint,101,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Set for a caller that waits behind a leader, a job or a group, and is none of their standbys.
-	NoStandby     bool `protobuf:"varint,102,opt,name=no_standby,json=noStandby,proto3" json:"no_standby,omitempty"`
+	NoStandby bool `protobuf:"varint,102,opt,name=no_standby,json=noStandby,proto3" json:"no_standby,omitempty"`
+	// The identity and address of a waiter that has asked over HTTP.
+	Caller        string `protobuf:"bytes,103,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2673,6 +2694,13 @@ func (x *WaiterInfo) GetNoStandby() bool {
 		return x.NoStandby
 	}
 	return false
+}
+
+func (x *WaiterInfo) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 // BackoffAdvice recommends the delays between retries.
@@ -3346,7 +3374,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\n" +
 	"lock_stats\x18\x02 \x01(\v2\x1a.raftlock.LockManagerStatsR\tlockStats\x12.\n" +
 	"\x06health\x18\x03 \x01(\v2\x16.raftlock.HealthStatusR\x06health\x120\n" +
-	"\amembers\x18d \x03(\v2\x16.raftlock.MemberStatusR\amembers\"\xc3\x02\n" +
+	"\amembers\x18d \x03(\v2\x16.raftlock.MemberStatusR\amembers\"\xd3\x03\n" +
 	"\fMemberStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x18\n" +
@@ -3359,7 +3387,11 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\x124\n" +
 	"\n" +
 	"conditions\x18d \x01(\v2\x14.raftlock.ConditionsR\n" +
-	"conditions\"\xd8\x02\n" +
+	"conditions\x12M\n" +
+	"\rwarning_kinds\x18e \x03(\v2(.raftlock.MemberStatus.WarningKindsEntryR\fwarningKinds\x1a?\n" +
+	"\x11WarningKindsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfb\x02\n" +
 	"\n" +
 	"Conditions\x12!\n" +
 	"\ftwo_clusters\x18\x01 \x01(\tR\vtwoClusters\x12%\n" +
@@ -3372,7 +3404,8 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"transition\x12%\n" +
 	"\x0eplanned_change\x18\a \x01(\tR\rplannedChange\x12:\n" +
 	"\vtakeover_in\x18\b \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"takeoverIn\"2\n" +
+	"takeoverIn\x12!\n" +
+	"\fproblem_kind\x18d \x01(\tR\vproblemKind\"2\n" +
 	"\rHealthRequest\x12!\n" +
 	"\fservice_name\x18\x01 \x01(\tR\vserviceName\"\xa1\x01\n" +
 	"\x0eHealthResponse\x12<\n" +
@@ -3441,7 +3474,7 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x05limit\x18\a \x01(\x05R\x05limit\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x02\n" +
 	"\n" +
 	"WaiterInfo\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\tR\bclientId\x12;\n" +
@@ -3454,7 +3487,8 @@ const file_pb_raftlock_proto_rawDesc = "" +
 	"\x06weight\x18d \x01(\x05R\x06weight\x12\x14\n" +
 	"\x05limit\x18e \x01(\x05R\x05limit\x12\x1d\n" +
 	"\n" +
-	"no_standby\x18f \x01(\bR\tnoStandby\"\xd4\x01\n" +
+	"no_standby\x18f \x01(\bR\tnoStandby\x12\x16\n" +
+	"\x06caller\x18g \x01(\tR\x06caller\"\xd4\x01\n" +
 	"\rBackoffAdvice\x12B\n" +
 	"\x0finitial_backoff\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x0einitialBackoff\x12:\n" +
 	"\vmax_backoff\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\n" +
@@ -3567,7 +3601,7 @@ func file_pb_raftlock_proto_rawDescGZIP() []byte {
 }
 
 var file_pb_raftlock_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_pb_raftlock_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_pb_raftlock_proto_goTypes = []any{
 	(ErrorCode)(0),                  // 0: raftlock.ErrorCode
 	(HealthStatus_ServingStatus)(0), // 1: raftlock.HealthStatus.ServingStatus
@@ -3608,38 +3642,39 @@ var file_pb_raftlock_proto_goTypes = []any{
 	(*HealthStatus)(nil),            // 36: raftlock.HealthStatus
 	nil,                             // 37: raftlock.ErrorDetail.DetailsEntry
 	nil,                             // 38: raftlock.AcquireRequest.MetadataEntry
-	nil,                             // 39: raftlock.LockFilter.MetadataFilterEntry
-	nil,                             // 40: raftlock.Lock.MetadataEntry
-	nil,                             // 41: raftlock.LockInfo.MetadataEntry
-	nil,                             // 42: raftlock.HolderInfo.MetadataEntry
-	nil,                             // 43: raftlock.RaftStatus.ReplicationEntry
-	(*durationpb.Duration)(nil),     // 44: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
+	nil,                             // 39: raftlock.MemberStatus.WarningKindsEntry
+	nil,                             // 40: raftlock.LockFilter.MetadataFilterEntry
+	nil,                             // 41: raftlock.Lock.MetadataEntry
+	nil,                             // 42: raftlock.LockInfo.MetadataEntry
+	nil,                             // 43: raftlock.HolderInfo.MetadataEntry
+	nil,                             // 44: raftlock.RaftStatus.ReplicationEntry
+	(*durationpb.Duration)(nil),     // 45: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
 }
 var file_pb_raftlock_proto_depIdxs = []int32{
 	0,  // 0: raftlock.ErrorDetail.code:type_name -> raftlock.ErrorCode
 	37, // 1: raftlock.ErrorDetail.details:type_name -> raftlock.ErrorDetail.DetailsEntry
-	44, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
-	44, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
+	45, // 2: raftlock.AcquireRequest.ttl:type_name -> google.protobuf.Duration
+	45, // 3: raftlock.AcquireRequest.wait_timeout:type_name -> google.protobuf.Duration
 	38, // 4: raftlock.AcquireRequest.metadata:type_name -> raftlock.AcquireRequest.MetadataEntry
-	44, // 5: raftlock.AcquireRequest.waited:type_name -> google.protobuf.Duration
+	45, // 5: raftlock.AcquireRequest.waited:type_name -> google.protobuf.Duration
 	28, // 6: raftlock.AcquireResponse.lock:type_name -> raftlock.Lock
 	32, // 7: raftlock.AcquireResponse.backoff_advice:type_name -> raftlock.BackoffAdvice
 	2,  // 8: raftlock.AcquireResponse.error:type_name -> raftlock.ErrorDetail
-	44, // 9: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
-	44, // 10: raftlock.AcquireResponse.waited:type_name -> google.protobuf.Duration
+	45, // 9: raftlock.AcquireResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	45, // 10: raftlock.AcquireResponse.waited:type_name -> google.protobuf.Duration
 	2,  // 11: raftlock.ReleaseResponse.error:type_name -> raftlock.ErrorDetail
-	44, // 12: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
+	45, // 12: raftlock.RenewRequest.new_ttl:type_name -> google.protobuf.Duration
 	28, // 13: raftlock.RenewResponse.lock:type_name -> raftlock.Lock
 	2,  // 14: raftlock.RenewResponse.error:type_name -> raftlock.ErrorDetail
 	29, // 15: raftlock.GetLockInfoResponse.lock_info:type_name -> raftlock.LockInfo
 	2,  // 16: raftlock.GetLockInfoResponse.error:type_name -> raftlock.ErrorDetail
 	27, // 17: raftlock.GetLocksRequest.filter:type_name -> raftlock.LockFilter
-	44, // 18: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
+	45, // 18: raftlock.GetLocksRequest.wait:type_name -> google.protobuf.Duration
 	29, // 19: raftlock.GetLocksResponse.locks:type_name -> raftlock.LockInfo
-	44, // 20: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
-	44, // 21: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
-	44, // 22: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
+	45, // 20: raftlock.GetLocksResponse.waited:type_name -> google.protobuf.Duration
+	45, // 21: raftlock.EnqueueWaiterRequest.timeout:type_name -> google.protobuf.Duration
+	45, // 22: raftlock.EnqueueWaiterResponse.estimated_wait_duration:type_name -> google.protobuf.Duration
 	2,  // 23: raftlock.EnqueueWaiterResponse.error:type_name -> raftlock.ErrorDetail
 	2,  // 24: raftlock.CancelWaitResponse.error:type_name -> raftlock.ErrorDetail
 	32, // 25: raftlock.BackoffAdviceResponse.advice:type_name -> raftlock.BackoffAdvice
@@ -3647,69 +3682,70 @@ var file_pb_raftlock_proto_depIdxs = []int32{
 	35, // 27: raftlock.GetStatusResponse.lock_stats:type_name -> raftlock.LockManagerStats
 	36, // 28: raftlock.GetStatusResponse.health:type_name -> raftlock.HealthStatus
 	21, // 29: raftlock.GetStatusResponse.members:type_name -> raftlock.MemberStatus
-	44, // 30: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
+	45, // 30: raftlock.MemberStatus.disk_latency:type_name -> google.protobuf.Duration
 	22, // 31: raftlock.MemberStatus.conditions:type_name -> raftlock.Conditions
-	44, // 32: raftlock.Conditions.mandate_left:type_name -> google.protobuf.Duration
-	44, // 33: raftlock.Conditions.takeover_in:type_name -> google.protobuf.Duration
-	1,  // 34: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
-	36, // 35: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
-	45, // 36: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
-	45, // 37: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
-	39, // 38: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
-	45, // 39: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
-	45, // 40: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
-	40, // 41: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
-	44, // 42: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
-	45, // 43: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	45, // 44: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
-	31, // 45: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
-	41, // 46: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
-	45, // 47: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
-	44, // 48: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
-	30, // 49: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
-	45, // 50: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
-	44, // 51: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
-	42, // 52: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
-	45, // 53: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
-	45, // 54: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
-	44, // 55: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
-	44, // 56: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
-	43, // 57: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
-	45, // 58: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
-	44, // 59: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
-	1,  // 60: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
-	44, // 61: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
-	45, // 62: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
-	22, // 63: raftlock.HealthStatus.conditions:type_name -> raftlock.Conditions
-	44, // 64: raftlock.HealthStatus.pause_left:type_name -> google.protobuf.Duration
-	34, // 65: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
-	3,  // 66: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
-	5,  // 67: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
-	7,  // 68: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
-	9,  // 69: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
-	11, // 70: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
-	13, // 71: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
-	15, // 72: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
-	17, // 73: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
-	19, // 74: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
-	23, // 75: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
-	25, // 76: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
-	4,  // 77: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
-	6,  // 78: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
-	8,  // 79: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
-	10, // 80: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
-	12, // 81: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
-	14, // 82: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
-	16, // 83: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
-	18, // 84: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
-	20, // 85: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
-	24, // 86: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
-	26, // 87: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
-	77, // [77:88] is the sub-list for method output_type
-	66, // [66:77] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	39, // 32: raftlock.MemberStatus.warning_kinds:type_name -> raftlock.MemberStatus.WarningKindsEntry
+	45, // 33: raftlock.Conditions.mandate_left:type_name -> google.protobuf.Duration
+	45, // 34: raftlock.Conditions.takeover_in:type_name -> google.protobuf.Duration
+	1,  // 35: raftlock.HealthResponse.status:type_name -> raftlock.HealthStatus.ServingStatus
+	36, // 36: raftlock.HealthResponse.health_info:type_name -> raftlock.HealthStatus
+	46, // 37: raftlock.LockFilter.expires_before:type_name -> google.protobuf.Timestamp
+	46, // 38: raftlock.LockFilter.expires_after:type_name -> google.protobuf.Timestamp
+	40, // 39: raftlock.LockFilter.metadata_filter:type_name -> raftlock.LockFilter.MetadataFilterEntry
+	46, // 40: raftlock.Lock.acquired_at:type_name -> google.protobuf.Timestamp
+	46, // 41: raftlock.Lock.expires_at:type_name -> google.protobuf.Timestamp
+	41, // 42: raftlock.Lock.metadata:type_name -> raftlock.Lock.MetadataEntry
+	45, // 43: raftlock.Lock.remaining:type_name -> google.protobuf.Duration
+	46, // 44: raftlock.LockInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	46, // 45: raftlock.LockInfo.expires_at:type_name -> google.protobuf.Timestamp
+	31, // 46: raftlock.LockInfo.waiters_info:type_name -> raftlock.WaiterInfo
+	42, // 47: raftlock.LockInfo.metadata:type_name -> raftlock.LockInfo.MetadataEntry
+	46, // 48: raftlock.LockInfo.last_modified_at:type_name -> google.protobuf.Timestamp
+	45, // 49: raftlock.LockInfo.remaining:type_name -> google.protobuf.Duration
+	30, // 50: raftlock.LockInfo.holders:type_name -> raftlock.HolderInfo
+	46, // 51: raftlock.HolderInfo.acquired_at:type_name -> google.protobuf.Timestamp
+	45, // 52: raftlock.HolderInfo.remaining:type_name -> google.protobuf.Duration
+	43, // 53: raftlock.HolderInfo.metadata:type_name -> raftlock.HolderInfo.MetadataEntry
+	46, // 54: raftlock.WaiterInfo.enqueued_at:type_name -> google.protobuf.Timestamp
+	46, // 55: raftlock.WaiterInfo.timeout_at:type_name -> google.protobuf.Timestamp
+	45, // 56: raftlock.BackoffAdvice.initial_backoff:type_name -> google.protobuf.Duration
+	45, // 57: raftlock.BackoffAdvice.max_backoff:type_name -> google.protobuf.Duration
+	44, // 58: raftlock.RaftStatus.replication:type_name -> raftlock.RaftStatus.ReplicationEntry
+	46, // 59: raftlock.PeerState.last_active_at:type_name -> google.protobuf.Timestamp
+	45, // 60: raftlock.LockManagerStats.average_hold_duration:type_name -> google.protobuf.Duration
+	1,  // 61: raftlock.HealthStatus.status:type_name -> raftlock.HealthStatus.ServingStatus
+	45, // 62: raftlock.HealthStatus.uptime:type_name -> google.protobuf.Duration
+	46, // 63: raftlock.HealthStatus.last_health_check_at:type_name -> google.protobuf.Timestamp
+	22, // 64: raftlock.HealthStatus.conditions:type_name -> raftlock.Conditions
+	45, // 65: raftlock.HealthStatus.pause_left:type_name -> google.protobuf.Duration
+	34, // 66: raftlock.RaftStatus.ReplicationEntry.value:type_name -> raftlock.PeerState
+	3,  // 67: raftlock.RaftLock.Acquire:input_type -> raftlock.AcquireRequest
+	5,  // 68: raftlock.RaftLock.Release:input_type -> raftlock.ReleaseRequest
+	7,  // 69: raftlock.RaftLock.Renew:input_type -> raftlock.RenewRequest
+	9,  // 70: raftlock.RaftLock.GetLockInfo:input_type -> raftlock.GetLockInfoRequest
+	11, // 71: raftlock.RaftLock.GetLocks:input_type -> raftlock.GetLocksRequest
+	13, // 72: raftlock.RaftLock.EnqueueWaiter:input_type -> raftlock.EnqueueWaiterRequest
+	15, // 73: raftlock.RaftLock.CancelWait:input_type -> raftlock.CancelWaitRequest
+	17, // 74: raftlock.RaftLock.GetBackoffAdvice:input_type -> raftlock.BackoffAdviceRequest
+	19, // 75: raftlock.RaftLock.GetStatus:input_type -> raftlock.GetStatusRequest
+	23, // 76: raftlock.RaftLock.Health:input_type -> raftlock.HealthRequest
+	25, // 77: raftlock.RaftLock.Ping:input_type -> raftlock.PingRequest
+	4,  // 78: raftlock.RaftLock.Acquire:output_type -> raftlock.AcquireResponse
+	6,  // 79: raftlock.RaftLock.Release:output_type -> raftlock.ReleaseResponse
+	8,  // 80: raftlock.RaftLock.Renew:output_type -> raftlock.RenewResponse
+	10, // 81: raftlock.RaftLock.GetLockInfo:output_type -> raftlock.GetLockInfoResponse
+	12, // 82: raftlock.RaftLock.GetLocks:output_type -> raftlock.GetLocksResponse
+	14, // 83: raftlock.RaftLock.EnqueueWaiter:output_type -> raftlock.EnqueueWaiterResponse
+	16, // 84: raftlock.RaftLock.CancelWait:output_type -> raftlock.CancelWaitResponse
+	18, // 85: raftlock.RaftLock.GetBackoffAdvice:output_type -> raftlock.BackoffAdviceResponse
+	20, // 86: raftlock.RaftLock.GetStatus:output_type -> raftlock.GetStatusResponse
+	24, // 87: raftlock.RaftLock.Health:output_type -> raftlock.HealthResponse
+	26, // 88: raftlock.RaftLock.Ping:output_type -> raftlock.PingResponse
+	78, // [78:89] is the sub-list for method output_type
+	67, // [67:78] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_pb_raftlock_proto_init() }
@@ -3723,7 +3759,7 @@ func file_pb_raftlock_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pb_raftlock_proto_rawDesc), len(file_pb_raftlock_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

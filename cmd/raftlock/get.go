@@ -185,7 +185,7 @@ func queueRows(queue []view.Waiter) [][]string {
 		rows[0] = append(rows[0], "PERMITS")
 	}
 	for _, w := range queue {
-		row := []string{fmt.Sprint(w.Position), w.Client, fmt.Sprint(w.Priority), view.ClockTime(w.Since), view.Span(w.TimesOut)}
+		row := []string{fmt.Sprint(w.Position), view.WithCaller(w.Client, w.Caller), fmt.Sprint(w.Priority), view.ClockTime(w.Since), view.Span(w.TimesOut)}
 		if shares {
 			row = append(row, view.PermitsText(w.Weight, w.Limit))
 		}

@@ -18,7 +18,6 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/flags"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
-	"github.com/raftlock/raftlock/internal/join/autopilot"
 )
 
 func statusCommand() *cobra.Command {
@@ -212,7 +211,7 @@ func (s *asking) print(out io.Writer, views []memberView) error {
 		}
 		rows = append(rows, []string{
 			v.Endpoint, view.OrDash(v.Member), view.OrDash(v.Role), view.OrDash(v.Leader), fmt.Sprint(v.Term), ifKnown(v.Applied != 0, v.Applied),
-			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), view.Span(v.Uptime), view.OrDash(v.Version), autopilot.Reword(state),
+			ifKnown(v.counted, v.Locks), ifKnown(v.counted, v.Waiters), view.Span(v.Uptime), view.OrDash(v.Version), state,
 		})
 		for _, name := range slices.Sorted(maps.Keys(v.Peers)) {
 			peer, alive := v.Peers[name], "no"

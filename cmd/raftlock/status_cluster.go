@@ -18,7 +18,6 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/grpcclient"
-	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/operator"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
@@ -151,7 +150,7 @@ func (v *clusterView) print(out io.Writer) error {
 	rows := [][]string{{"INSTANCE", "ROLE", "VERSION", "STATE"}}
 	for _, i := range v.Instances {
 		state := strings.Join(append([]string{cmp.Or(i.Problem, "serving")}, i.Warnings...), "; ")
-		rows = append(rows, []string{i.Name, view.OrDash(i.Role), view.OrDash(i.Version), autopilot.Reword(state)})
+		rows = append(rows, []string{i.Name, view.OrDash(i.Role), view.OrDash(i.Version), state})
 	}
 	lines, label := []string{""}, "PROBLEM: "
 	if v.Planned {
@@ -165,7 +164,7 @@ func (v *clusterView) print(out io.Writer) error {
 		problems = problems[1:]
 	}
 	for _, problem := range problems {
-		lines = append(lines, label+view.Harmless(autopilot.Reword(problem)))
+		lines = append(lines, label+view.Harmless(problem))
 	}
 	switch {
 	case v.Planned:

@@ -15,9 +15,9 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/connect"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/base/quote"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/grouprecord"
-	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/serve/overview"
 )
 
@@ -118,7 +118,7 @@ func printView(out io.Writer, v overview.View) error {
 	}
 	source := "As seen by " + view.OrDash(printable(v.Member))
 	if !v.CountsHidden {
-		source += fmt.Sprintf(": %d held, %d waiting, %.1f grants/s", v.Held, v.Waiters, v.GrantsPerSecond)
+		source += fmt.Sprintf(": %d held, %d waiting in the cluster, %.1f grants/s", v.Held, v.Waiters, v.GrantsPerSecond)
 	}
 	text = append(text, "", source, "")
 	if _, err := fmt.Fprintln(out, strings.Join(text, "\n")); err != nil {
@@ -144,7 +144,7 @@ func findingLines(f overview.Finding) []string {
 	if f.Level == overview.Info {
 		mark = "i "
 	}
-	lines := append([]string{mark + autopilot.Reword(f.Text)}, f.Advice...)
+	lines := append([]string{mark + f.Text}, f.Advice...)
 	if f.Command != "" {
 		lines = append(lines, "To free the lock at once: "+f.Command, f.Risk)
 	}
@@ -217,7 +217,7 @@ func lockRows(locks []overview.Lock) [][]string {
 	for _, l := range locks {
 		var queue []string
 		for _, w := range l.Queue {
-			queue = append(queue, fmt.Sprintf("%s (%s)", diagnostics.ShortName(w.Client), overview.Span(w.Waited)))
+			queue = append(queue, fmt.Sprintf("%s (%s)", view.WithCaller(diagnostics.ShortName(w.Client), w.Caller), overview.Span(w.Waited)))
 		}
 		if l.Lead && len(queue) > 0 {
 			queue[0] = "standby: " + queue[0]
@@ -237,7 +237,7 @@ func lockRows(locks []overview.Lock) [][]string {
 // printable keeps names that clients chose from sending commands to the terminal.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
-		if view.IsHarmful(r) {
+		if quote.IsHarmful(r) {
 			return unicode.ReplacementChar
 		}
 		return r

@@ -1,29 +1,39 @@
-// Package statustext has the texts of a status that several packages write or look for.
+// Package statustext has the notes of a status, their kinds, and the texts that several packages write.
 package statustext
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 )
 
-// The beginnings of warnings.
+// Note is a warning in a status. Programs go by its kind, which is "" for most.
+type Note struct{ Kind, Text string }
+
+// The kinds of notes and problems. Members exchange them, so they never change.
 const (
-	TwoClusters  = "the addresses behind Join lead to two clusters"
-	Change       = "a change of the voters is waiting: "
-	LastChange   = "the last change was to "
-	ArbiterFails = "cannot use the arbiter: "
-	Takeover     = "recovered: "
-	LongTTLs     = "long TTLs: "
+	// ArbiterFails repeats client.Conditions.ArbiterFailure, and Countdown repeats TakeoverIn.
+	ArbiterFails = "arbiter_failure"
+	Countdown    = "takeover_countdown"
+	Change       = "pending_change"
+	LastChange   = "last_change"
+	Takeover     = "takeover"
+	LongTTLs     = "long_ttls"
 	// FewVoters is from each voter, unless a third voter or an arbiter covers a failure.
-	FewVoters = "with fewer than three voters"
+	FewVoters = "few_voters"
 )
 
-// The ends of the Change warnings that are no reason to keep a voter running.
-const (
-	NoSuccessor = "no instance is free to become a voter: start one"
-	NoReport    = "has not reported: it may run without Join"
-)
+// Notef formats a note.
+func Notef(kind, format string, args ...any) Note { return Note{kind, fmt.Sprintf(format, args...)} }
+
+// Texts returns the texts of notes.
+func Texts(notes []Note) (texts []string) {
+	for _, note := range notes {
+		texts = append(texts, note.Text)
+	}
+	return texts
+}
 
 // TakesOverIn precedes the countdown in the text of an instance that waits for a takeover.
 const TakesOverIn = "takes over in "

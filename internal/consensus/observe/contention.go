@@ -13,11 +13,12 @@ import (
 )
 
 const (
-	minutes     = 60
-	minuteLong  = int64(time.Minute / time.Microsecond)
-	openLocks   = 512 // that the current minute tracks
-	closedLocks = 32  // that a past minute keeps
-	listedLocks = 100 // in an answer
+	minutes       = 60
+	minuteLong    = int64(time.Minute / time.Microsecond)
+	openLocks     = 512 // that the current minute tracks
+	closedLocks   = 32  // that a past minute keeps
+	listedLocks   = 100 // in an answer
+	recentMinutes = 11  // of pb.Contention.RecentWaits
 )
 
 // contention has the locks with the longest waits in each minute of the last hour. All times are the
@@ -156,12 +157,13 @@ func (c *contention) top(now int64) (list []*pb.Contention) {
 	}
 	maps.DeleteFunc(sums, func(_ string, t *tally) bool { return t.waits == 0 })
 	for _, sum := range ranked(sums, totalOf)[:min(len(sums), listedLocks)] {
-		row := sum.message()
+		row, waits := sum.message(), make([]int64, minutes)
 		for i, locks := range hour {
 			if t := locks[sum.lock]; t != nil {
-				row.WaitSeconds[i] = float32(micros(t.total).Seconds())
+				row.WaitSeconds[i], waits[i] = float32(micros(t.total).Seconds()), t.waits
 			}
 		}
+		row.RecentWaits = waits[minutes-recentMinutes:]
 		list = append(list, row)
 	}
 	return list

@@ -22,6 +22,9 @@ var keptEvents = [...]int{
 	pb.Event_INSTANCE_LOST: 50, pb.Event_RELEASE_AT_RESTART: 50, pb.Event_TAKEOVER: 1,
 }
 
+// MaxCaller is how many bytes of its holder's caller an expiry keeps. More would not fit into a hello.
+const MaxCaller = 64
+
 // keptLosses has room for all that one client reports.
 const keptLosses = 500
 
@@ -65,6 +68,7 @@ func (r *Recorder) Applied(e *command.Entry, out *fsm.Outcome) {
 
 func (h *history) addExpiry(now int64, end *fsm.End) {
 	event := &pb.Event{Kind: pb.Event_EXPIRY, Time: timestamppb.New(time.UnixMicro(now)), LockId: end.Lock, Holder: end.Owner, Token: end.Token}
+	event.Caller = input.Printable(end.Caller, MaxCaller)
 	switch {
 	case end.Unclaimed:
 		event.Cause, event.Reason = pb.Event_ABSENT_HOLDER, absentHolder

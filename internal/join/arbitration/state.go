@@ -27,7 +27,8 @@ type State struct {
 
 	failure      error // of the last visit
 	failingSince time.Time
-	obstacle     error // to a takeover
+	failedAt     time.Time // of the last failure, also after it has ended
+	obstacle     error     // to a takeover
 	obstacleAt   time.Time
 	// countedDownAt is its last visit at which it was about to take over.
 	countedDownAt time.Time

@@ -23,7 +23,7 @@ const takeoverNoted = time.Hour
 // unusable is the error of a visit. Its value is the cause.
 type unusable string
 
-func (u unusable) Error() string { return statustext.ArbiterFails + string(u) }
+func (u unusable) Error() string { return "cannot use the arbiter: " + string(u) }
 
 func (a *Keeper) noteOutcome(begun time.Time, err error) {
 	if err != nil {
@@ -33,7 +33,9 @@ func (a *Keeper) noteOutcome(begun time.Time, err error) {
 		if k.failure == nil {
 			k.failingSince = begun
 		}
-		k.failure = err
+		if k.failure = err; err != nil {
+			k.failedAt = time.Now()
+		}
 	})
 }
 
@@ -44,6 +46,9 @@ func (a *Keeper) arbiterFailure(k *Self) error {
 	}
 	return k.failure
 }
+
+// HasFailedLately reports whether the arbiter has failed so recently that a takeover may be the result.
+func (a *Keeper) HasFailedLately(k *Self) bool { return time.Since(k.failedAt) < 2*a.grace() }
 
 // FailureCause is why the instance cannot use its arbiter, or "".
 func (a *Keeper) FailureCause(k *Self) string {
@@ -63,6 +68,12 @@ func (a *Keeper) TakeoverIn(k *Self) time.Duration {
 func (s *State) SuspectsOutage() bool {
 	countdown, ok := errors.AsType[*mandate.Countdown](s.obstacle)
 	return ok && countdown.Left > 0 && !countdown.IsUsual
+}
+
+// HasCountdown reports whether only time keeps the instance from a takeover.
+func (s *State) HasCountdown() bool {
+	_, ok := s.obstacle.(*mandate.Countdown)
+	return ok
 }
 
 // noteObstacle keeps what a takeover waits for.
@@ -97,9 +108,9 @@ func (a *Keeper) noteLongLeases(r *mandate.Record, s *mandate.LeaderState) {
 }
 
 // longLeaseNotes are the leader's warnings about long TTLs.
-func (s *State) longLeaseNotes() (notes []string) {
+func (s *State) longLeaseNotes() (notes []statustext.Note) {
 	if s.overflow > 0 {
-		notes = append(notes, fmt.Sprintf(statustext.LongTTLs+"more than %d locks have a long TTL, so a takeover would pause all locks for %v", fsm.MaxNamedLeases, s.overflow.Round(time.Second)))
+		notes = append(notes, statustext.Notef(statustext.LongTTLs, "long TTLs: more than %d locks have a long TTL, so a takeover would pause all locks for %v", fsm.MaxNamedLeases, s.overflow.Round(time.Second)))
 	}
 	var waiting []string
 	for _, lock := range slices.Sorted(maps.Keys(s.reserved)) {
@@ -107,7 +118,7 @@ func (s *State) longLeaseNotes() (notes []string) {
 		waiting = append(waiting, fmt.Sprintf("%s for %v", name, s.reserved[lock].Round(time.Second)))
 	}
 	if waiting != nil {
-		notes = append(notes, "these locks wait for a holder from before the takeover, unless you release them by force: "+strings.Join(waiting, ", "))
+		notes = append(notes, statustext.Note{Text: "these locks wait for a holder from before the takeover, unless you release them by force: " + strings.Join(waiting, ", ")})
 	}
 	return notes
 }
@@ -185,25 +196,25 @@ func (a *Keeper) Note(k *Self) string {
 }
 
 // Notes are the warnings of an instance that has a leader.
-func (a *Keeper) Notes(k *Self) (notes []string) {
+func (a *Keeper) Notes(k *Self) (notes []statustext.Note) {
 	if a.cfg.Arbiter == nil {
 		return nil
 	}
 	if note := a.Note(k); note != "" {
-		notes = append(notes, note)
+		notes = append(notes, statustext.Note{Kind: statustext.ArbiterFails, Text: note})
 	}
 	if k.View.LeaderName != k.Name {
 		return notes
 	}
 	v := a.arbiterSummary(k)
 	if v.Off {
-		notes = append(notes, "the arbiter is off until all members use it")
+		notes = append(notes, statustext.Note{Text: "the arbiter is off until all members use it"})
 	}
 	if v.LeftOut > 0 {
-		notes = append(notes, fmt.Sprintf("%d records of finished work do not fit into the arbiter's record", v.LeftOut))
+		notes = append(notes, statustext.Notef("", "%d records of finished work do not fit into the arbiter's record", v.LeftOut))
 	}
 	if t := v.Began; t.Lost() != "" && time.Since(t.At) < takeoverNoted {
-		notes = append(notes, fmt.Sprintf(statustext.Takeover+"%s took over at %s because %s (%s), and may have lost %s",
+		notes = append(notes, statustext.Notef(statustext.Takeover, "recovered: %s took over at %s because %s (%s), and may have lost %s",
 			input.Printable(t.Instance, 100), t.At.Format(time.RFC3339), TakeoverCause(t.Reason), t.Reason, t.Lost()))
 	}
 	return append(notes, k.longLeaseNotes()...)

@@ -1,11 +1,6 @@
 package autopilot
 
-import (
-	"slices"
-	"strings"
-
-	"github.com/raftlock/raftlock/internal/base/statustext"
-)
+import "slices"
 
 // resting are the reasons of waits that may last while all voters are well: there are few
 // instances, or a member has no Join yet.
@@ -16,22 +11,13 @@ func (s Step) IsAtRest() bool {
 	return s.Action == None || s.Action == Wait && slices.Contains(resting, s.Reason)
 }
 
-// Note is the step as a warning in a status.
-func (s Step) Note() string { return statustext.Change + s.Why() }
-
-// Reword puts the notes in a status text into the manual's terms. Use it only for display:
-// JSON and audit records contain the originals.
-func Reword(text string) string {
-	text = strings.ReplaceAll(text, statustext.TwoClusters, "split brain: the addresses in Join belong to two clusters")
-	before, why, found := strings.Cut(text, statustext.Change)
-	if !found {
-		return text
+// Note is the step as a warning in a status. It has the manual's terms, where the audit log has those of Why.
+func (s Step) Note() string {
+	why := s.Why()
+	if state := map[Reason]string{
+		Silent: "is unreachable", Closing: "is shutting down", Ephemeral: "has ephemeral storage", Resigned: "is shutting down, and has ephemeral storage",
+	}[s.Reason]; state != "" {
+		why = s.About + " " + state
 	}
-	return before + strings.NewReplacer(
-		statustext.Change, "membership change pending: ",
-		Step{Reason: Silent}.Why(), "is unreachable",
-		Step{Reason: Resigned}.Why(), "is shutting down, and has ephemeral storage",
-		Step{Reason: Closing}.Why(), "is shutting down",
-		Step{Reason: Ephemeral}.Why(), "has ephemeral storage",
-	).Replace(statustext.Change+why)
+	return "membership change pending: " + why
 }

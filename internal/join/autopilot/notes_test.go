@@ -1,19 +1,10 @@
 package autopilot
 
-import (
-	"testing"
+import "testing"
 
-	"github.com/raftlock/raftlock/internal/base/statustext"
-)
-
-func TestRewordChangesOnlyNotes(t *testing.T) {
-	for text, want := range map[string]string{
-		"n1: " + Step{Reason: Silent, About: "n2"}.Note(): "n1: membership change pending: n2 is unreachable",
-		Step{Reason: Ephemeral, About: "n2"}.Note():       "membership change pending: n2 has ephemeral storage",
-		statustext.TwoClusters + ": a has 1":              "split brain: the addresses in Join belong to two clusters: a has 1",
-		`the lock "shop is closing"`:                      `the lock "shop is closing"`,
-	} {
-		if got := Reword(text); got != want {
+func TestNoteHasTheTermsOfTheManual(t *testing.T) {
+	for reason, want := range map[Reason]string{Silent: "n2 is unreachable", Ephemeral: "n2 has ephemeral storage", Dead: "n2 is dead"} {
+		if got := (Step{Reason: reason, About: "n2"}).Note(); got != "membership change pending: "+want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

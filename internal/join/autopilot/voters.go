@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/join/census"
 )
 
@@ -95,9 +94,9 @@ func (s Step) Why() string {
 	return strings.TrimSpace(s.About + " " + map[Reason]string{
 		TooFew: "the cluster has too few voters", TooMany: "is one voter too many", Closing: "is closing", Dead: "is dead",
 		DiskLost: "has lost its data", Zones: "shares its zone with another voter", Stalled: "has not caught up in time",
-		Silent: "is silent", CatchingUp: "is catching up", NoReport: statustext.NoReport,
+		Silent: "is silent", CatchingUp: "is catching up", NoReport: "has not reported: it may run without Join",
 		Resigned: "is closing, and its disk goes with it", Ephemeral: "has no lasting disk",
-		NoSuccessor: statustext.NoSuccessor,
+		NoSuccessor: "no instance is free to become a voter: start one",
 	}[s.Reason])
 }
 

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"unicode"
-
-	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 // ErrOtherGeneration refuses an instance that may belong to another environment. It is also the answer
@@ -39,7 +37,7 @@ func TwoClusters(answers []Answer) error {
 		case first == nil:
 			first = a
 		case a.NamedCluster() != first.NamedCluster():
-			return fmt.Errorf(statustext.TwoClusters+": %s has %016x, and %s has %016x; stop all instances of the one whose tokens are lower",
+			return fmt.Errorf("split brain: the addresses in Join belong to two clusters: %s has %016x, and %s has %016x; stop all instances of the one whose tokens are lower",
 				first.Address, first.NamedCluster(), a.Address, a.NamedCluster())
 		}
 	}

@@ -32,6 +32,9 @@ func NewAttendance(listed []census.Report, self uint64) *Attendance {
 	return a
 }
 
+// Excuse keeps the silence up to the next Update from counting.
+func (a *Attendance) Excuse() { a.updatedAt = time.Time{} }
+
 // Update takes the instances that were heard within timeout, and returns each loss once. It waits for another
 // timeout, in which an instance can find a new leader. Time in which nobody has called it does not count.
 func (a *Attendance) Update(now time.Time, heard []Contact, timeout time.Duration) (lost []Lost) {

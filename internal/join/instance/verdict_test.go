@@ -57,7 +57,7 @@ func TestVerdictIsNotWellWhileAVoterCloses(t *testing.T) {
 		var leaving sync.WaitGroup
 		leaving.Go(leaderFirst(all)[2].Leave)
 		time.Sleep(time.Second)
-		if v := s.verdictOf(all[1]); v.IsWell() || !strings.Contains(v.Problems[0].Text, all[2].Name()+" is closing") {
+		if v := s.verdictOf(all[1]); v.IsWell() || !strings.Contains(v.Problems[0].Text, all[2].Name()+" is shutting down") {
 			t.Errorf("while it waits for a successor: %+v", v)
 		}
 		leaving.Wait()

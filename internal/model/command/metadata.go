@@ -40,6 +40,14 @@ func (m Metadata) ToMap() map[string]string {
 	return out
 }
 
+// Value returns the value of a key, or "".
+func (m Metadata) Value(key string) string {
+	if i := slices.IndexFunc(m, func(p Pair) bool { return p.Key == key }); i >= 0 {
+		return m[i].Value
+	}
+	return ""
+}
+
 // Has reports whether all pairs of want, sorted by key, are in m.
 func (m Metadata) Has(want Metadata) bool {
 	for _, w := range want {

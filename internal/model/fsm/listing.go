@@ -86,8 +86,12 @@ type Waiter struct {
 	Share           command.Share
 	Enqueued        bool
 	Detached        bool
-	Standby         bool // see ExpectsStandbys
+	Standby         bool   // see ExpectsStandbys
+	Caller          string // see CallerOf
 }
+
+// CallerOf names who has asked over HTTP with this metadata, or is "".
+func CallerOf(m command.Metadata) string { return m.Value(input.CallerKey) }
 
 // ExpectsStandbys reports whether a call with this metadata is that of a leader, a job or a group. Those are meant to wait.
 func ExpectsStandbys(m command.Metadata) bool {

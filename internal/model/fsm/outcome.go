@@ -58,6 +58,7 @@ type End struct {
 	Token       int64
 	Held        int64 // µs
 	How         EndKind
+	Caller      string // see CallerOf
 
 	Unclaimed    bool // no call was told of it
 	AwaitedShare bool // it was a share of a lock with waiters, so its end may have served none

@@ -165,7 +165,7 @@ func visibleHealth(rights *access.Rights, all *client.HealthStatus) *client.Heal
 		RaftTerm: all.RaftTerm, Uptime: all.Uptime, LastHealthCheckAt: all.LastHealthCheckAt, PauseLeft: all.PauseLeft, Warning: all.Warning,
 	}
 	if c := all.Conditions; c != nil {
-		part.Conditions = &client.Conditions{Transition: c.Transition, TakeoverIn: c.TakeoverIn}
+		part.Conditions = &client.Conditions{Transition: c.Transition, TakeoverIn: c.TakeoverIn, ProblemKind: c.ProblemKind}
 	}
 	if seesAll(rights) {
 		part.CurrentActiveLocks, part.CurrentTotalWaiters = all.CurrentActiveLocks, all.CurrentTotalWaiters

@@ -126,7 +126,7 @@ func (s *Service) lockInfo(l *client.LockInfo) *pb.LockInfo {
 		timeout, _ := s.ends(w.TimeoutAt)
 		info.WaitersInfo = append(info.WaitersInfo, &pb.WaiterInfo{
 			ClientId: w.ClientID, EnqueuedAt: wallTime(w.EnqueuedAt), TimeoutAt: timeout,
-			Priority: w.Priority, Position: w.Position, Weight: w.Weight, Limit: w.Limit, NoStandby: w.NoStandby,
+			Priority: w.Priority, Position: w.Position, Weight: w.Weight, Limit: w.Limit, NoStandby: w.NoStandby, Caller: w.Caller,
 		})
 	}
 	for _, h := range l.Holders {
@@ -151,7 +151,7 @@ func memberStatuses(members []*client.MemberStatus) (list []*pb.MemberStatus) {
 		list = append(list, &pb.MemberStatus{
 			Name: m.Name, Role: m.Role, Answers: m.Answers, Problem: m.Problem, Warnings: m.Warnings,
 			LagKnown: m.LagKnown, Lag: m.Lag, DiskLatency: durationpb.New(m.DiskLatency), Version: m.Version,
-			Conditions: conditions(m.Conditions),
+			Conditions: conditions(m.Conditions), WarningKinds: m.WarningKinds,
 		})
 	}
 	return list
@@ -165,6 +165,7 @@ func conditions(c *client.Conditions) *pb.Conditions {
 		TwoClusters: c.TwoClusters, PendingChange: c.PendingChange, ArbiterFailure: c.ArbiterFailure,
 		MandateLeft: durationpb.New(c.MandateLeft), Paired: c.Paired,
 		Transition: c.Transition, PlannedChange: c.PlannedChange, TakeoverIn: durationpb.New(c.TakeoverIn),
+		ProblemKind: c.ProblemKind,
 	}
 }
 

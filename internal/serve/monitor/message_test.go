@@ -74,7 +74,7 @@ func TestLargestHistoryFitsIntoAHello(t *testing.T) {
 		name, token, now := fmt.Sprintf("%7s%249d", []string{"", ":group:"}[i%2], i), int64(1<<62), timestamppb.Now()
 		m.cfg.Recorder.Applied(&command.Entry{Wall: time.Now().Add(-time.Duration(i) * time.Second).UnixMicro()}, &fsm.Outcome{
 			Events: []fsm.Event{{Lock: command.Lock{ID: name}}}, Waits: []fsm.Wait{{Waited: 1 << 40}},
-			Ends: []fsm.End{{Lock: name, Owner: name, Token: token, Held: 1 << 40, How: fsm.Expired}}, Expired: 1,
+			Ends: []fsm.End{{Lock: name, Owner: name, Caller: name, Token: token, Held: 1 << 40, How: fsm.Expired}}, Expired: 1,
 		})
 		cycle := &pb.Deadlock{Links: slices.Repeat([]*pb.Deadlock_Link{{LockId: name, Holder: name, Token: token, WaitsFor: name}}, 100)}
 		m.deadlocks = append(m.deadlocks, cycle)
@@ -82,7 +82,7 @@ func TestLargestHistoryFitsIntoAHello(t *testing.T) {
 		m.cfg.Recorder.Remember(&pb.Event{Kind: pb.Event_FORCED_RELEASE, Time: now, LockId: name, Holder: name, Token: token, Reason: name + name})
 		m.cfg.Recorder.Remember(&pb.Event{Kind: pb.Event_RELEASE_AT_RESTART, Time: now, LockId: name, Holder: name, Token: token, Reason: name[:100]})
 		for _, kind := range []pb.Event_Kind{pb.Event_LEADER_CHANGE, pb.Event_INSTANCE_LOST, pb.Event_TAKEOVER} {
-			m.cfg.Recorder.Remember(&pb.Event{Kind: kind, Time: now, Reason: name})
+			m.cfg.Recorder.Remember(&pb.Event{Kind: kind, Time: now, Reason: name, Instance: name[:64]})
 		}
 	}
 	const room = 1<<20 - 64<<10 // the hello has other fields

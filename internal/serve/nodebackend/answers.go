@@ -141,6 +141,7 @@ func infoOf(l *fsm.Listed, rep *replica.Reply) *client.LockInfo {
 			Weight:     max(w.Share.Weight, 1),
 			Limit:      max(w.Share.Limit, 1),
 			NoStandby:  !w.Standby && fsm.ExpectsStandbys(l.Metadata),
+			Caller:     w.Caller,
 		})
 	}
 	for i := range l.Grants {

@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/inflight"
 	"github.com/raftlock/raftlock/internal/base/lifetime"
 	"github.com/raftlock/raftlock/internal/base/loglimit"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
@@ -42,7 +43,7 @@ type Config struct {
 	// Warnings is raftlock.Config.Warnings. It may be nil.
 	Warnings func() []string
 	// Standing is nodehooks.Hooks.Standing. It is nil for a fixed member.
-	Standing func() (client.Conditions, []string)
+	Standing func() (client.Conditions, []statustext.Note)
 	// Suspects returns a warning about clients that should perhaps be members, or "". It may be nil.
 	Suspects func() string
 	// PassOn takes over a withdrawal that the member's end has cut short. It must not block, and may be nil.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
 	"github.com/raftlock/raftlock/internal/base/chans"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/consensus/replica"
 	"github.com/raftlock/raftlock/internal/model/membership"
 )
@@ -28,12 +30,14 @@ const (
 
 // report is what a member says about itself. Members exchange its JSON.
 type report struct {
-	Role     string        `json:"role"`
-	Term     uint64        `json:"term"`
-	Problem  string        `json:"problem,omitempty"`
-	Warnings []string      `json:"warnings,omitempty"`
-	Disk     time.Duration `json:"disk_ns"`
-	Version  string        `json:"version"`
+	Role     string   `json:"role"`
+	Term     uint64   `json:"term"`
+	Problem  string   `json:"problem,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+	// Kinds has the kind of each of Warnings that has one.
+	Kinds   map[string]string `json:"warning_kinds,omitempty"`
+	Disk    time.Duration     `json:"disk_ns"`
+	Version string            `json:"version"`
 	// Lags has all members, by name. Only a leader fills it.
 	Lags map[string]uint64 `json:"lags,omitempty"`
 	// Conditions is nil from a fixed member.
@@ -52,6 +56,7 @@ type conditions struct {
 	Transition     string        `json:"transition,omitempty"`
 	PlannedChange  string        `json:"planned_change,omitempty"`
 	TakeoverIn     time.Duration `json:"takeover_in_ns,omitempty"`
+	ProblemKind    string        `json:"problem_kind,omitempty"`
 }
 
 // survey is one round of reports.
@@ -81,7 +86,7 @@ func (m *Member) report() report {
 	}
 	if m.cfg.Standing != nil {
 		found, notes := m.cfg.Standing()
-		own.Conditions, own.Warnings = new(conditions(found)), append(own.Warnings, notes...)
+		own.Conditions, own.Warnings, own.Kinds = new(conditions(found)), append(own.Warnings, statustext.Texts(notes)...), kindsOf(notes)
 	}
 	if m.cfg.Warnings != nil {
 		own.Warnings = append(own.Warnings, m.cfg.Warnings()...)
@@ -89,6 +94,16 @@ func (m *Member) report() report {
 	own.Warnings = append(own.Warnings, m.suspects()...)
 	own.Disk, own.Version = disk, buildinfo.Version()
 	return own
+}
+
+func kindsOf(notes []statustext.Note) map[string]string {
+	kinds := map[string]string{}
+	for _, note := range notes {
+		if note.Kind != "" {
+			kinds[note.Text] = note.Kind
+		}
+	}
+	return kinds
 }
 
 func (m *Member) raftReport(r *replica.Replica) report {
@@ -182,7 +197,7 @@ func (s *survey) statuses() (list []*client.MemberStatus) {
 		r := s.reports[i]
 		status := &client.MemberStatus{
 			Name: member.Name, Role: r.Role, Answers: r.answered, Problem: r.Problem, Warnings: slices.Clone(r.Warnings),
-			DiskLatency: r.Disk, Version: r.Version,
+			DiskLatency: r.Disk, Version: r.Version, WarningKinds: maps.Clone(r.Kinds),
 		}
 		if r.Conditions != nil {
 			status.Conditions = new(client.Conditions(*r.Conditions))

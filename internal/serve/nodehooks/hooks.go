@@ -8,6 +8,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/bootclock"
 	"github.com/raftlock/raftlock/internal/base/clock"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/withdrawal"
 	"github.com/raftlock/raftlock/internal/consensus/loop"
@@ -24,7 +25,7 @@ type Hooks struct {
 	// AddressOf returns where a member is now, or "" if the instance does not know. It must not block.
 	AddressOf func(name string) string
 	// Standing returns the instance's part of the node's status: its conditions and its warnings, of one moment.
-	Standing func() (client.Conditions, []string)
+	Standing func() (client.Conditions, []statustext.Note)
 	// PassOn is nodebackend.Config.PassOn. The next node may grant a request that it finds in this one's log.
 	PassOn func(caller context.Context, key withdrawal.Key, asker uint64)
 

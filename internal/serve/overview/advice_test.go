@@ -28,7 +28,11 @@ func TestEachFindingSaysWhatToDoAndWhenItEnds(t *testing.T) {
 		return viewWith(func(s *client.ClusterStatus) { change(s.Members[1]) }).Findings
 	}
 	ofConditions := func(c client.Conditions) []Finding { return ofMember(func(m *member) { m.Conditions = &c }) }
-	ofNote := func(text string) []Finding { return ofMember(func(m *member) { m.Warnings = []string{text} }) }
+	ofNote := func(kind string) []Finding {
+		return ofMember(func(m *member) {
+			m.Warnings, m.WarningKinds = []string{"recovered: x"}, map[string]string{"recovered: x": kind}
+		})
+	}
 	ofOutage := func(takeoverIn time.Duration) []Finding {
 		return viewWith(func(s *client.ClusterStatus) {
 			s.Health.Conditions = &client.Conditions{TakeoverIn: takeoverIn}
@@ -40,7 +44,7 @@ func TestEachFindingSaysWhatToDoAndWhenItEnds(t *testing.T) {
 	ofView := func(c Cluster, t Table, h History) []Finding { return judge(c, t, h).Findings }
 	ofQueues := func(all queues) []Finding { return all.findings(time.Now()) }
 	ofJob := func(job jobrecord.Status) []Finding { f, _ := judgeJob(job); return []Finding{f} }
-	stuck, long := queue{LockInfo: new(client.LockInfo), blocked: longWait}, queue{LockInfo: new(client.LockInfo), longestWait: longWait}
+	stuck, long := queue{LockInfo: new(client.LockInfo), blocked: longWait}, queue{LockInfo: &client.LockInfo{WaiterCount: longQueue}, longestWait: pileWait}
 	for name, c := range map[string]struct {
 		findings    []Finding
 		level       Level
@@ -55,14 +59,14 @@ func TestEachFindingSaysWhatToDoAndWhenItEnds(t *testing.T) {
 		"the arbiter":          {ofConditions(client.Conditions{ArbiterFailure: "x"}), Warning, "Check the database", "ends when every member"},
 		"a change that lasts":  {ofConditions(client.Conditions{PendingChange: "x"}), Warning, "Stop no voter", "ends when the change is complete"},
 		"a planned change":     {ofConditions(client.Conditions{PendingChange: "x", PlannedChange: "c"}), Info, "No action", "more than 30s"},
-		"a change that waits":  {ofNote(statustext.Change + "x"), Warning, "Stop no voter", "ends when the change is complete"},
-		"the last change":      {ofNote(statustext.LastChange + "x"), Warning, "why it has failed", "ends a minute after"},
+		"a change that waits":  {ofNote(statustext.Change), Warning, "Stop no voter", "ends when the change is complete"},
+		"the last change":      {ofNote(statustext.LastChange), Warning, "why it has failed", "ends a minute after"},
 		"few voters":           {ofNote(statustext.FewVoters), Info, "To survive a failure", "run two instances"},
-		"a takeover":           {ofNote(statustext.Takeover + "x"), Info, "check that it was repeated", "ends an hour after"},
-		"long TTLs":            {ofNote(statustext.LongTTLs + "x"), Info, "DefaultTTL", "ends a few minutes after"},
-		"another warning":      {ofNote("the disk is slow"), Warning, "log says more", "ends with its cause"},
+		"a takeover":           {ofNote(statustext.Takeover), Info, "check that it was repeated", "ends an hour after"},
+		"long TTLs":            {ofNote(statustext.LongTTLs), Info, "DefaultTTL", "ends a few minutes after"},
+		"another warning":      {ofNote(""), Warning, "log says more", "ends with its cause"},
 		"no instance serves":   {ofOutage(0), Down, "another instance does not help", "ends when the cluster has a leader"},
-		"a takeover is due":    {ofOutage(time.Minute), Down, "does not help", "after the takeover"},
+		"a takeover is due":    {ofOutage(time.Minute), Down, "Restart the instances that have died", "after the takeover"},
 		"a pause":              {ofView(Cluster{MembersHidden: true, pauseLeft: time.Minute}, Table{}, History{}), Down, "by themselves", "after the pause"},
 		"no status":            {ofView(Cluster{StatusError: "x"}, Table{}, History{}), Down, "ask another instance", "ends when the status"},
 		"no listing":           {ofView(Cluster{}, Table{LocksError: "x"}, History{}), Warning, "ask another instance", "ends with the next listing"},
@@ -99,7 +103,8 @@ func TestFewVotersAreToldOnceAndNotOfAPairWithAnArbiter(t *testing.T) {
 	}{{2, 1, 0}, {2, 0, time.Minute}, {1, 1, time.Minute}} {
 		v := viewWith(func(s *client.ClusterStatus) {
 			for i, m := range s.Members {
-				m.Warnings, m.Conditions = []string{statustext.FewVoters}, &client.Conditions{MandateLeft: c.mandate}
+				m.Warnings, m.WarningKinds = []string{"x"}, map[string]string{"x": statustext.FewVoters}
+				m.Conditions = &client.Conditions{MandateLeft: c.mandate}
 				if i >= c.voters {
 					m.Role, m.Conditions = "Client", nil
 				}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/base/quote"
 	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
@@ -42,8 +43,9 @@ func judge(c Cluster, t Table, h History) View {
 	v := View{State: OK, Summary: "Locks work", Findings: []Finding{}, Cluster: c, Table: t, History: h}
 	v.nameClients()
 	v.Held = max(t.listed, c.Held-t.records) // the two are of different moments, and records come and go
+	v.Expired = h.expiries(c.Expired)
 	if c.CountsHidden {
-		v.Held = 0
+		v.Held, v.Expired = 0, 0
 	}
 	if t.LocksError != "" { // the member's own counts are as old as its table, and include the records
 		v.Held, v.Contested, v.Waiters, v.GrantsPerSecond, v.Expired, v.CountsHidden = 0, 0, 0, 0, 0, true
@@ -101,13 +103,22 @@ func (f Finding) advise(advice string) Finding {
 	return f
 }
 
+// escaped keeps a name from reversing the sentence around it.
+func (f Finding) escaped() Finding {
+	f.Text, f.Advice = quote.DirectionMarks(f.Text), slices.Clone(f.Advice)
+	for i, advice := range f.Advice {
+		f.Advice[i] = quote.DirectionMarks(advice)
+	}
+	return f
+}
+
 func warning(format string, args ...any) Finding {
 	return Finding{Level: Warning, Text: fmt.Sprintf(format, args...)}
 }
 
 func (v *View) add(findings ...Finding) {
 	for _, f := range findings {
-		v.Findings = append(v.Findings, f)
+		v.Findings = append(v.Findings, f.escaped())
 		if v.State != Down && f.Level != Info {
 			v.State = f.Level
 		}

@@ -49,8 +49,9 @@ func TestViewNamesTheCause(t *testing.T) {
 		time.Sleep(31 * time.Second)
 		return `web-1 has held "invoices" for 31s, and blocks 2 waiters`
 	})
-	expect(t, "a queue grows", overview.Warning, func(s scene) string {
+	expect(t, "a long queue stands still", overview.Warning, func(s scene) string {
 		s.hold("invoices", "web-1", time.Hour, 20)
+		time.Sleep(11 * time.Second)
 		return `The queue of "invoices" has 20 waiters`
 	})
 	expect(t, "a lock expired", overview.Warning, func(s scene) string {

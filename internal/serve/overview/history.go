@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/grouprecord"
@@ -42,6 +43,12 @@ type History struct {
 	// remembered are the stuck waits that a stream has just seen. They count only for a lock without waiters.
 	remembered []*pb.Blockage
 	failure    string // the note that says why it cannot be read
+
+	// A search does not narrow these.
+	recentWaits   map[string][]int64   // by lock; see pb.Contention
+	lost          map[string]time.Time // the last loss of each instance
+	expired       int32                // in the last minute
+	dropsExpiries bool                 // expired is only a lower bound
 }
 
 // Contention is a pb.Contention.
@@ -63,8 +70,10 @@ type Event struct {
 	Kind   string    `json:"kind"`
 	Lock   string    `json:"lock,omitempty"`
 	Holder string    `json:"holder,omitempty"`
-	Token  int64     `json:"token,string,omitempty"`
-	Reason string    `json:"reason"`
+	// Caller is the identity and address of a holder that had asked over HTTP.
+	Caller string `json:"caller,omitempty"`
+	Token  int64  `json:"token,string,omitempty"`
+	Reason string `json:"reason"`
 	// More counts the other locks of the same process, and group if any, that have expired with this one.
 	More int `json:"more,omitempty"`
 }
@@ -118,6 +127,7 @@ func historyOf(all *pb.History, matches filter) History {
 	if all.Since != nil {
 		h.Since, h.Until = all.Since.AsTime(), all.Until.AsTime()
 	}
+	h.keepForVerdict(all)
 	for _, c := range all.Contended {
 		if matches(c.LockId, c.LongestHolder) && len(h.Contended) < maxContended {
 			h.Contended = append(h.Contended, contentionOf(c))
@@ -138,6 +148,42 @@ func historyOf(all *pb.History, matches filter) History {
 		h.Deadlocks = append(h.Deadlocks, deadlockOf(d))
 	}
 	return h
+}
+
+// keepForVerdict counts the expiries here, because all instances show the leader's history, and a new member's own count begins at zero.
+func (h *History) keepForVerdict(all *pb.History) {
+	h.recentWaits, h.lost = map[string][]int64{}, map[string]time.Time{}
+	for _, c := range all.Contended {
+		h.recentWaits[c.LockId] = c.RecentWaits
+	}
+	minuteAgo := h.Until.Add(-time.Minute)
+	h.dropsExpiries = all.ExpiriesDroppedUntil != nil && all.ExpiriesDroppedUntil.AsTime().After(minuteAgo)
+	for _, e := range all.Events {
+		switch at := e.Time.AsTime(); {
+		case e.Kind == pb.Event_EXPIRY && e.Cause != pb.Event_LOST_QUORUM && at.After(minuteAgo): // a takeover has its own note
+			h.expired++
+		case e.Instance != "" && at.After(h.lost[e.Instance]):
+			h.lost[e.Instance] = at
+		}
+	}
+}
+
+// expiries returns those of the last minute. own is the count of the member that was asked.
+func (h *History) expiries(own int32) int32 {
+	if h.Until.IsZero() || h.dropsExpiries {
+		return max(own, h.expired)
+	}
+	return h.expired
+}
+
+// lossOfHolder returns when the instance of a lock's holder was lost, if the holder has been silent since. Otherwise it is zero.
+func (h *History) lossOfHolder(info *client.LockInfo) time.Time {
+	const delay = 2 * time.Second // between an instance's last report or its restart, and the time of the event
+	at := h.lost[diagnostics.InstanceIn(info.OwnerID)]
+	if at.Sub(info.AcquiredAt) < delay || info.LastModifiedAt.Sub(at) > delay {
+		return time.Time{}
+	}
+	return at
 }
 
 // incident is what the expiries in one row have in common. Their reasons differ: each lock notices a pause of another length.
@@ -199,7 +245,7 @@ func contentionOf(c *pb.Contention) Contention {
 }
 
 func eventOf(e *pb.Event) Event {
-	event := Event{Time: e.Time.AsTime(), Kind: strings.ToLower(e.Kind.String()), Lock: e.LockId, Holder: e.Holder, Token: e.Token, Reason: e.Reason}
+	event := Event{Time: e.Time.AsTime(), Kind: strings.ToLower(e.Kind.String()), Lock: e.LockId, Holder: e.Holder, Caller: e.Caller, Token: e.Token, Reason: e.Reason}
 	if e.Deadlock != nil {
 		event.Reason = deadlock.Describe(e.Deadlock)
 	}

@@ -72,7 +72,7 @@ func judgeJob(job jobrecord.Status) (f Finding, found bool) {
 	case job.Ahead > 0:
 		f = warning(`The record of the job "%s" is %s in the future, so the job does not run.`, job.Name, Span(job.Ahead))
 		advice = "Correct the clocks, and run raftlock job delete. This warning ends when the record is deleted, or its time has come."
-	case !job.GaveUp.IsZero():
+	case !job.GaveUp.IsZero() && !job.Paused:
 		f = warning(`The job "%s" has given up its run of %s.%s`, job.Name, job.GaveUp.UTC().Format(time.DateTime+" MST"), lastError(job))
 		advice = "Fix the cause, and repeat that run with raftlock job run. The next success ends this warning."
 	case job.FailuresInARow >= manyFailures && !job.Paused:

@@ -23,7 +23,8 @@ type Lock struct {
 	Since   time.Time `json:"since"`
 	HeldFor float64   `json:"held_seconds"`
 	Left    float64   `json:"left_seconds"`
-	Waiters int32     `json:"waiters"`
+	// Waiters counts the requests in the cluster's queue. The callers of a mutex.Set queue in their own process.
+	Waiters int32 `json:"waiters"`
 	// LongestWait counts all waiters. Queue has only the first ones.
 	LongestWait float64  `json:"longest_wait_seconds"`
 	Queue       []Waiter `json:"queue,omitempty"`
@@ -49,7 +50,9 @@ type Lock struct {
 
 // Waiter is one place in a queue.
 type Waiter struct {
-	Client   string  `json:"client"`
+	Client string `json:"client"`
+	// Caller is the identity and address of a waiter that has asked over HTTP.
+	Caller   string  `json:"caller,omitempty"`
 	Priority int32   `json:"priority"`
 	Waited   float64 `json:"waited_seconds"`
 }
@@ -72,7 +75,7 @@ func lockOf(q *queue, s search, now time.Time) Lock {
 		waited := seconds(now.Sub(w.EnqueuedAt))
 		l.LongestWait = max(l.LongestWait, waited)
 		if len(l.Queue) < limit {
-			l.Queue = append(l.Queue, Waiter{Client: w.ClientID, Priority: w.Priority, Waited: waited})
+			l.Queue = append(l.Queue, Waiter{Client: w.ClientID, Caller: w.Caller, Priority: w.Priority, Waited: waited})
 		}
 	}
 	for _, h := range q.Holders[:min(len(q.Holders), limit)] {

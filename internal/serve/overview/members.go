@@ -16,7 +16,7 @@ const farBehind = 1000 // log entries
 var problemAdvice = map[verdict.Kind]string{
 	verdict.SecondCluster: "Stop all instances of the cluster whose tokens are lower. This ends when only one cluster is left.",
 	verdict.NoLeader:      "An election takes a few seconds. If this lasts, start the missing voters or repair the network. It ends when a leader answers.",
-	verdict.Silent:        "Check its process, its log and the network. This ends when it answers again, or is removed. Unless the members are fixed, a free instance replaces it.",
+	verdict.Silent:        "Check its process, its log and the network, and restart it if it has died. This ends when it answers again, or is removed. Unless the members are fixed, a free instance replaces it.",
 	verdict.CannotServe:   "Its log and its readiness probe say more. This ends when it serves again.",
 	verdict.CatchingUp:    "Stop no voter until it has its vote. If that takes long, check its disk and network.",
 	verdict.Changing:      "Stop no voter now, and check the instance that it names. This ends when the change is complete.",
@@ -94,26 +94,23 @@ func (v *View) findingOf(p verdict.Problem) Finding {
 	if p.Grave {
 		f.Level = Down
 	}
+	hasCountdown := v.verdict.TakeoverIn > 0 && v.verdict.IsDownEverywhere() // in the headline; the member's row keeps its own
 	if p.Kind == verdict.CannotServe && v.verdict.IsDownEverywhere() {
 		f.Text, f.Advice = "No instance can serve", []string{"Trying another instance does not help. This ends when the cluster has a leader again."}
-		if v.verdict.TakeoverIn > 0 {
-			f.Advice = []string{"Locks return by themselves after the takeover. Trying or restarting other instances does not help."}
+		if hasCountdown {
+			f.Advice = []string{"Restart the instances that have died, with their data directories: locks return as soon as most voters run. " +
+				"Otherwise they return by themselves after the takeover. Leave the running instances alone."}
 		}
 		for _, note := range v.verdict.Notes {
-			if note.Member == p.Member && note.Text != p.Detail && !v.repeatsCountdown(note.Text) {
+			if note.Member == p.Member && note.Text != p.Detail && !(hasCountdown && note.CountsDown) {
 				f.Advice = append(f.Advice, note.Member+": "+note.Text)
 			}
 		}
 	}
-	if p.Detail != "" && !v.repeatsCountdown(p.Detail) {
+	if p.Detail != "" && !(hasCountdown && p.CountsDown) {
 		f.Text += ": " + p.Detail
 	}
 	return f
-}
-
-// repeatsCountdown reports whether a member's text has the headline's countdown. The member's row keeps that text.
-func (v *View) repeatsCountdown(text string) bool {
-	return v.verdict.TakeoverIn > 0 && v.verdict.IsDownEverywhere() && strings.Contains(text, statustext.TakesOverIn)
 }
 
 // plannedChange replaces all that the members say about it.

@@ -20,6 +20,8 @@ import (
 const (
 	longWait  = 30 * time.Second
 	longQueue = 20 // waiters
+	// pileWait is how long a long queue may stand still. A burst is served, or moves, sooner.
+	pileWait  = 10 * time.Second
 	maxQueues = 20 * maxPage
 	// maxLookUps is how many stuck locks are read one by one, because nobody waits for them at this moment.
 	maxLookUps = 10
@@ -33,14 +35,16 @@ type queue struct {
 	gaveUp      int64         // in that time
 	callers     []string      // the last of those, the latest first
 	moves       bool          // it was granted while its oldest waiter waited
+	grows       bool          // see hasGrown
 	deadlocked  bool
+	lostAt      time.Time // when the history has lost the holder's instance, or zero
 }
 
 func (q *queue) isStuck() bool { return q.blocked >= longWait }
 
 func (q *queue) isLong() bool {
-	pilesUp := contenders(q.LockInfo) >= longQueue && !q.moves
-	return q.longestWait >= longWait || pilesUp
+	pilesUp := contenders(q.LockInfo) >= longQueue && !q.moves && q.longestWait >= pileWait
+	return pilesUp || q.grows
 }
 
 // queues are all that the verdict needs of the locks. To read them costs nothing for a lock that nobody waits for.
@@ -86,7 +90,7 @@ func readQueues(ctx context.Context, from Source, history func() History) (all q
 			b = ofIdle[info.LockID]
 		}
 		q := queueOf(info, b, now)
-		q.deadlocked = len(h.DeadlocksOf(info.LockID)) > 0
+		q.deadlocked, q.grows, q.lostAt = len(h.DeadlocksOf(info.LockID)) > 0, h.hasGrown(info, q.longestWait), h.lossOfHolder(info)
 		all.worstFirst = append(all.worstFirst, q)
 	}
 	slices.SortStableFunc(all.worstFirst, func(a, b queue) int { return compareQueues(&b, &a) })

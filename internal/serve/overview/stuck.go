@@ -3,12 +3,12 @@ package overview
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/quote"
 	"github.com/raftlock/raftlock/internal/call/diagnostics"
 	"github.com/raftlock/raftlock/internal/call/input"
 )
@@ -26,9 +26,7 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 		case q.isStuck():
 			stuck++
 		case q.isLong() && hasRoom:
-			f := warning(`The queue of "%s" has %s. The oldest has waited for %s.`, q.LockID, count(q.WaiterCount, "waiter"), Span(q.longestWait.Seconds()))
-			f.Lock, f.Advice = q.LockID, []string{"If that lasts, hold the lock for less time, or split it into several locks. This warning ends when the queue moves."}
-			found = append(found, f)
+			found = append(found, q.longFinding())
 		case q.isLong():
 			long++
 		}
@@ -49,6 +47,16 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 	return found
 }
 
+func (q *queue) longFinding() Finding {
+	trend, end := "", "moves"
+	if q.grows {
+		trend, end = ", and keeps growing", "stops growing"
+	}
+	f := warning(`The queue of "%s" has %s%s. The oldest has waited for %s.`, q.LockID, count(q.WaiterCount, "waiter"), trend, Span(q.longestWait.Seconds()))
+	f.Lock = q.LockID
+	return f.advise("If that lasts, hold the lock for less time, or split it into several locks. This warning ends when the queue " + end + ".")
+}
+
 // stuckFinding is given the jobs that run with the holder's client ID.
 func (q *queue) stuckFinding(jobs []string, now time.Time) Finding {
 	f := warning(`%s has held "%s" for %s`, diagnostics.ShortName(q.OwnerID), q.LockID, Span(seconds(now.Sub(q.AcquiredAt))))
@@ -59,7 +67,7 @@ func (q *queue) stuckFinding(jobs []string, now time.Time) Finding {
 	if q.gaveUp > 0 {
 		f.Text += fmt.Sprintf(" In %s, %s timed out or gave up.", Span(q.blocked.Seconds()), count(int32(q.gaveUp), "caller"))
 	}
-	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo, jobs), describeRenewals(q.LockInfo, now)}
+	f.Lock, f.Advice = q.LockID, []string{describeHolder(q.LockInfo, jobs), describeRenewals(q.LockInfo, q.lostAt, now)}
 	f.Command, f.Risk = releaseCommand(q.LockID, q.Version), releaseRisk
 	needsOnlyPermits := len(q.WaitersInfo) > 0 && !slices.ContainsFunc(q.WaitersInfo, needsAll)
 	if len(q.Holders) > 1 && !needsOnlyPermits {
@@ -131,9 +139,11 @@ func describeJobs(names []string) string {
 }
 
 // describeRenewals relies on this: waiters do not modify a lock, and a holder renews before half of its TTL is over.
-func describeRenewals(info *client.LockInfo, now time.Time) string {
+func describeRenewals(info *client.LockInfo, lostAt, now time.Time) string {
 	ago, left := seconds(now.Sub(info.LastModifiedAt)), seconds(info.ExpiresAt.Sub(now))
 	switch {
+	case !lostAt.IsZero():
+		return fmt.Sprintf("It is gone: its instance was lost at %s, and has not renewed the lock since. Its grant expires in %s.", lostAt.UTC().Format("15:04:05 MST"), Span(left))
 	case info.HolderCount > 1:
 		return fmt.Sprintf("It is the oldest of %d holders, and its share expires in %s unless it is renewed. If it hangs, stop it.", info.HolderCount, Span(left))
 	case !info.LastModifiedAt.After(info.AcquiredAt):
@@ -146,19 +156,5 @@ func describeRenewals(info *client.LockInfo, now time.Time) string {
 
 // releaseCommand has the token, so it never ends a newer grant.
 func releaseCommand(lock string, token int64) string {
-	flags := fmt.Sprintf("--force --token %d --reason stuck", token)
-	if strings.HasPrefix(lock, "-") {
-		return "raftlock release " + flags + " -- " + shellWord(lock)
-	}
-	return "raftlock release " + shellWord(lock) + " " + flags
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
-
-// shellWord quotes a name for a POSIX shell.
-func shellWord(name string) string {
-	if plainWord.MatchString(name) {
-		return name
-	}
-	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+	return quote.Command("release", fmt.Sprintf("--force --token %d --reason stuck", token), lock)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/statustext"
 )
 
 func TestFailingArbiterIsAProblemBeforeLocksStop(t *testing.T) {
@@ -19,6 +20,9 @@ func TestConditionsCountWhateverTheTextsSay(t *testing.T) {
 		w.Status.Health.Conditions = &c
 		for _, m := range w.Status.Members {
 			m.Conditions, m.Warnings = &c, notes
+			if c.ArbiterFailure != "" {
+				m.WarningKinds = map[string]string{notes[0]: statustext.ArbiterFails}
+			}
 		}
 		return Judge(w)
 	}
@@ -36,7 +40,7 @@ func TestConditionsCountWhateverTheTextsSay(t *testing.T) {
 	if v := judge("a:Leader b c", client.Conditions{}, "cannot use the arbiter: a lock has that name"); !v.IsWell() {
 		t.Errorf("a text without its condition: %+v", v)
 	}
-	for _, c := range []client.Conditions{{TwoClusters: "reworded"}, {PendingChange: "reworded"}, {ArbiterFailure: "reworded"}} {
+	for _, c := range []client.Conditions{{TwoClusters: "reworded"}, {PendingChange: "reworded"}, {ArbiterFailure: "in other words"}} {
 		if v := judge("a:Leader b c", c, "reworded"); v.IsWell() || len(v.Notes) > 0 || v.TwoClusters != (c.TwoClusters != "") {
 			t.Errorf("%+v: %+v", c, v)
 		}

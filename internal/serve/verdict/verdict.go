@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/raftlock/raftlock/client"
@@ -56,6 +55,8 @@ type Problem struct {
 	Text   string
 	// Detail is what a member has said about it, or "".
 	Detail string
+	// CountsDown: the member only waits for a takeover, so Detail adds nothing to TakeoverIn.
+	CountsDown bool
 	// Grave: the witness cannot serve locks, or they are not safe.
 	Grave bool
 	// Planned: it is a part of a rollout or another planned change, and needs no action.
@@ -67,6 +68,8 @@ type Note struct {
 	Kind         Kind
 	Member, Text string
 	Planned      bool
+	// CountsDown: it tells of the member's countdown to a takeover.
+	CountsDown bool
 }
 
 // Kind says what a Problem or a Note is about.
@@ -88,16 +91,14 @@ const (
 	LongTTLs
 )
 
-// KindOf returns the kind of a member's warning, which begins with a label for it.
-func KindOf(warning string) Kind {
-	for label, kind := range map[string]Kind{
-		statustext.Change: Changing, statustext.LastChange: LastChange, statustext.FewVoters: FewVoters, statustext.Takeover: Takeover, statustext.LongTTLs: LongTTLs,
-	} {
-		if strings.HasPrefix(warning, label) {
-			return kind
-		}
-	}
-	return Other
+// noteKinds has the kinds that members give their notes. Any other is Other.
+var noteKinds = map[string]Kind{
+	statustext.Change: Changing, statustext.LastChange: LastChange, statustext.FewVoters: FewVoters, statustext.Takeover: Takeover, statustext.LongTTLs: LongTTLs,
+}
+
+// IsAboutCluster reports whether a member's warning tells of the cluster, and is no fault of that member.
+func IsAboutCluster(m *client.MemberStatus, warning string) bool {
+	return noteKinds[m.WarningKinds[warning]] != Other
 }
 
 // IsWell reports whether the cluster is known to have no problem.
@@ -142,7 +143,8 @@ func (v *Verdict) judgeLeader(a *account) {
 	case len(a.members) == 0:
 		v.Unknown = fmt.Sprintf("%s lists no members: it has not started, or its policy hides them; its state: %s", a.label, a.health.Message)
 		if a.health.Status == client.HealthStatusNotServing {
-			v.add(Problem{Kind: CannotServe, Member: a.self, Detail: a.health.Message, Grave: true}, "%s cannot serve", cmp.Or(a.self, a.label))
+			countsDown := HealthConditions(a.health).ProblemKind == statustext.Countdown
+			v.add(Problem{Kind: CannotServe, Member: a.self, Detail: a.health.Message, CountsDown: countsDown, Grave: true}, "%s cannot serve", cmp.Or(a.self, a.label))
 		}
 	case a.named != "" && !slices.ContainsFunc(a.members, Votes): // a non-member that no voter has answered
 		v.Leader = a.named
@@ -162,7 +164,8 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 	case !m.Answers:
 		v.add(Problem{Kind: Silent, Member: m.Name, Detail: m.Problem, Planned: moves}, "%s does not answer", m.Name)
 	case m.Problem != "":
-		v.add(Problem{Kind: CannotServe, Member: m.Name, Detail: m.Problem, Grave: isWitness, Planned: moves && c.ArbiterFailure == ""}, "%s cannot serve", m.Name)
+		countsDown := c.ProblemKind == statustext.Countdown
+		v.add(Problem{Kind: CannotServe, Member: m.Name, Detail: m.Problem, CountsDown: countsDown, Grave: isWitness, Planned: moves && c.ArbiterFailure == ""}, "%s cannot serve", m.Name)
 	case m.Role == roleLearner:
 		v.add(Problem{Kind: CatchingUp, Member: m.Name, Planned: moves}, "%s is catching up, and has no vote yet", m.Name)
 	}
@@ -180,14 +183,14 @@ func (v *Verdict) judgeMember(m *client.MemberStatus, isWitness bool) {
 func (v *Verdict) addNotes(m *client.MemberStatus, c *client.Conditions) {
 	isStarting := c.Transition != "" && m.Problem != ""
 	for _, text := range m.Warnings {
-		repeatsArbiter := c.ArbiterFailure != "" && strings.Contains(text, c.ArbiterFailure)
+		repeatsArbiter := c.ArbiterFailure != "" && m.WarningKinds[text] == statustext.ArbiterFails
 		if repeatsArbiter || text == c.TwoClusters || text == c.PendingChange {
 			continue
 		}
-		kind := KindOf(text)
+		kind := noteKinds[m.WarningKinds[text]]
 		tellsOfPlan := kind == Changing && c.PlannedChange != ""
 		isPlanned := tellsOfPlan || isLeaving(m) || isStarting
-		v.Notes = append(v.Notes, Note{Kind: kind, Member: m.Name, Text: text, Planned: isPlanned})
+		v.Notes = append(v.Notes, Note{Kind: kind, Member: m.Name, Text: text, Planned: isPlanned, CountsDown: m.WarningKinds[text] == statustext.Countdown})
 	}
 }
 

@@ -33,7 +33,7 @@ func PrintHistory(out io.Writer, h overview.History, clock func(*time.Time) stri
 		if e.More > 0 {
 			e.Lock += fmt.Sprintf(" +%d", e.More)
 		}
-		rows = append(rows, []string{clock(&e.Time), strings.ReplaceAll(e.Kind, "_", " "), OrDash(e.Lock), OrDash(diagnostics.ShortName(e.Holder)), e.Reason})
+		rows = append(rows, []string{clock(&e.Time), strings.ReplaceAll(e.Kind, "_", " "), OrDash(e.Lock), OrDash(WithCaller(diagnostics.ShortName(e.Holder), e.Caller)), e.Reason})
 	}
 	if h.EventsNote != "" {
 		rows = append(rows, nil, []string{h.EventsNote})

@@ -62,6 +62,7 @@ type Share struct {
 type Waiter struct {
 	Position int32      `json:"position"` // from 1
 	Client   string     `json:"client"`
+	Caller   string     `json:"caller,omitempty"` // if it has asked over HTTP
 	Priority int32      `json:"priority"`
 	Since    *time.Time `json:"since,omitempty"`
 	TimesOut float64    `json:"times_out_seconds"`
@@ -82,7 +83,7 @@ func LockOf(info *client.LockInfo, now time.Time) Lock {
 	}
 	for _, w := range info.WaitersInfo {
 		waiter := Waiter{
-			Position: w.Position + 1, Client: w.ClientID, Priority: w.Priority,
+			Position: w.Position + 1, Client: w.ClientID, Caller: w.Caller, Priority: w.Priority,
 			Since: instant(w.EnqueuedAt), TimesOut: seconds(w.TimeoutAt, now),
 		}
 		if w.Limit > w.Weight {

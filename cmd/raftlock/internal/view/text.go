@@ -11,6 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 	"unicode"
+
+	"github.com/raftlock/raftlock/internal/base/quote"
 )
 
 func instant(t time.Time) *time.Time {
@@ -58,12 +60,9 @@ func Pairs(m map[string]string) string {
 	return strings.Join(list, " ")
 }
 
-// IsHarmful reports whether a character could forge a line, reverse one, or steer the terminal.
-func IsHarmful(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control) }
-
 // Harmless quotes a text that has harmful characters.
 func Harmless(text string) string {
-	if strings.ContainsFunc(text, IsHarmful) {
+	if strings.ContainsFunc(text, quote.IsHarmful) {
 		return strconv.Quote(text)
 	}
 	return text
@@ -110,7 +109,7 @@ func printJSON(out io.Writer, value any, indent string) error {
 		return err
 	}
 	for _, r := range raw.String() {
-		if r >= unicode.MaxASCII && IsHarmful(r) {
+		if r >= unicode.MaxASCII && quote.IsHarmful(r) {
 			fmt.Fprintf(&escaped, `\u%04x`, r)
 		} else {
 			escaped.WriteRune(r)

@@ -48,13 +48,17 @@ func newLogin(t *testing.T, m *embed.Member) *login {
 	return l
 }
 
-// throughNginx returns the address of a proxy with nginx's defaults.
-func throughNginx(t *testing.T, url string) string {
+// throughNginx returns the address of a proxy with nginx's defaults. It tries the next host if one refuses the connection.
+func throughNginx(t *testing.T, hosts ...string) string {
+	var servers string
+	for _, host := range hosts {
+		servers += "server " + host + " max_fails=0; "
+	}
 	program, dir, addr := needProgram(t, "nginx", "/usr/sbin/nginx"), t.TempDir(), testport.Reserve(t)
 	config := filepath.Join(dir, "nginx.conf")
 	noError(t, os.WriteFile(config, fmt.Appendf(nil, `daemon off; master_process off; pid pid; events {}
 		http { access_log off; client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t;
-		server { listen %s; location /admin/locks { proxy_pass %s; } } }`, addr, url), 0o600))
+		upstream hosts { %s} server { listen %s; location /admin/locks { proxy_pass http://hosts; } } }`, servers, addr), 0o600))
 	nginx := exec.CommandContext(t.Context(), program, "-e", "stderr", "-p", dir, "-c", config)
 	noError(t, nginx.Start())
 	t.Cleanup(func() { _ = nginx.Wait() }) // it is killed
@@ -137,7 +141,7 @@ func TestPageKeepsOldDataInAnOutageBehindALoginAndNginx(t *testing.T) {
 	t.Parallel()
 	chromium, f := needProgram(t, "chromium", "chromium-browser"), newFleet(t, 3, nil)
 	locks, host := f.members[0].Client(), newLogin(t, f.members[0])
-	page, b := throughNginx(t, host.URL), newBrowser(t, chromium)
+	page, b := throughNginx(t, host.Listener.Addr().String()), newBrowser(t, chromium)
 	eventually(t, "the lock is held", func() bool {
 		_, err := locks.Acquire(t.Context(), &client.AcquireRequest{LockID: "invoices", ClientID: "web-1", TTL: time.Hour})
 		return err == nil

@@ -7,12 +7,20 @@
 const $ = (selector, within = document) => /** @type {HTMLElement} */ (within.querySelector(selector));
 
 /**
+ * escaped keeps a name from reversing the text around it.
+ * @param {string} text
+ */
+const escaped = (text) =>
+  text.replace(/\p{Bidi_Control}/gu, (mark) => `\\u${mark.charCodeAt(0).toString(16).padStart(4, "0")}`);
+
+/**
  * put changes text only if it differs, so that selections stay and screen readers keep quiet.
  * @param {HTMLElement} element
  * @param {string} text
  */
 function put(element, text) {
-  if (element.textContent !== text) element.textContent = text;
+  const shown = escaped(text);
+  if (element.textContent !== shown) element.textContent = shown;
 }
 
 /** @type {WeakMap<Element, unknown>} */

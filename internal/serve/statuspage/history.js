@@ -60,7 +60,7 @@ function fillEvent(row, event) {
   put($(".name", row), event.lock ?? "–");
   const token = event.token ? `token ${event.token}` : "";
   put($(".token", row), event.more ? `and ${number(event.more)} more of this holder` : token);
-  put($(".holder", row), clientName(event.holder ?? "–"));
+  put($(".holder", row), withCaller(event.holder ?? "–", event.caller));
   put($(".reason", row), event.reason);
 }
 

@@ -6,7 +6,7 @@
  */
 async function release(lock) {
   const question = `Take "${lock.name}" away from ${lock.holder}? It may still be working.`;
-  const reason = prompt(`${question}\n\nReason, for the log:`);
+  const reason = prompt(`${escaped(question)}\n\nReason, for the log:`);
   if (reason === null) return;
   try {
     const body = new URLSearchParams({ lock: lock.name, holder: lock.holder, token: lock.token, reason });
@@ -57,11 +57,12 @@ function fillLock(row, lock) {
   put($(".since", row), `since ${when(lock.since)}`);
   put($(".left", row), span(Math.ceil(lock.left_seconds)));
   list($(".queue", row), "#waiter", queue, byPlace, (chip, waiter) => {
-    put($(".client", chip), clientName(waiter.client));
+    put($(".client", chip), withCaller(waiter.client, waiter.caller));
     put($(".waited", chip), span(waiter.waited_seconds) + (waiter.priority ? `, priority ${waiter.priority}` : ""));
   });
   fillMore($(".more-waiters", row), lock, lock.waiters - queue.length);
-  put($(".nobody", row), lock.waiters || lock.gave_up ? "" : "nobody waits");
+  // Callers may still wait in their own process, as those of a mutex.Set do.
+  put($(".no-queue", row), lock.waiters || lock.gave_up ? "" : "–");
   const callers = [...new Set(lock.last_gave_up?.map(clientName))].join(", ");
   const lastCallers = callers && `, last ${callers}`;
   put($(".overdue", row), lock.gave_up ? `${number(lock.gave_up)} timed out or gave up${lastCallers}` : "");

@@ -11,6 +11,7 @@ let lastWithHistory;
 /** @type {View | undefined} */
 let lastView;
 let lastHeard = 0;
+let staleTimer = 0;
 
 /**
  * markOld greys a part of the page, and says why. An empty text makes it live.
@@ -33,6 +34,8 @@ const outOfDate = (time) => (time ? `Out of date: ${when(time)}` : "");
  */
 function show(view, search) {
   [lastView, lastHeard] = [view, Date.now()];
+  clearTimeout(staleTimer);
+  staleTimer = setTimeout(() => showStopped("Reconnecting: this page is not live"), silenceLimit);
   if (!view.locks_error) lastListed = { view, search };
   if (view.history.until) lastWithHistory = view;
   const listed = lastListed ?? { view, search };
@@ -59,6 +62,7 @@ function show(view, search) {
  * @param {Finding[]} findings
  */
 function showNotLive(state, summary, findings) {
+  clearTimeout(staleTimer);
   document.body.className = "stale";
   showVerdict(state, summary, findings);
   markOld("table", outOfDate(lastListed?.view.read_at));
@@ -71,6 +75,8 @@ function showStopped(summary) {
   const before = lastView && [{ text: `As of ${when(lastHeard)}: ${lastView.summary}` }, ...lastView.findings];
   showNotLive("unknown", summary, before ?? []);
 }
+
+const quickRetry = 200; // ms
 
 let reading = new AbortController();
 let timer = 0;
@@ -91,9 +97,14 @@ async function connect() {
   disconnect();
   if (paused || document.hidden) return showStopped(paused ? "Paused: this page is not live" : "Not live");
   reading = new AbortController();
-  const [stop, search] = [reading.signal, searchBox.value];
+  const [stop, search, heardBefore] = [reading.signal, searchBox.value, lastHeard];
   const failure = await follow(query({ format: "events" }), stop, (view) => show(view, search));
   if (stop.aborted) return;
+  // The end of a stream is no outage until the retries have failed, too. Meanwhile staleTimer marks old data.
+  if (failure?.mayPass && (lastHeard !== heardBefore || Date.now() - lastHeard < silenceLimit)) {
+    timer = setTimeout(connect, quickRetry);
+    return;
+  }
   if (failure) {
     const age = lastView ? [{ text: "What you see is out of date." }] : [];
     showNotLive(failure.needsLogin ? "warning" : "down", failure.summary, [...age, failure]);

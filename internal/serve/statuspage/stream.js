@@ -3,7 +3,8 @@
 const silenceLimit = 4000; // ms without a view; the member sends two a second
 
 /**
- * @typedef {{summary: string, text: string, retryAfter: number, needsLogin?: boolean}} Failure
+ * @typedef {{summary: string, text: string, retryAfter: number, needsLogin?: boolean, mayPass?: boolean}} Failure
+ * mayPass: a load balancer may have another instance for the next request.
  */
 
 /** @type {Failure} */
@@ -11,6 +12,7 @@ const noAnswer = {
   summary: "This member does not answer",
   text: "The page keeps trying. Open the page of another member. If your browser asks for a password, enter it.",
   retryAfter: 1000,
+  mayPass: true,
 };
 
 /**
@@ -27,7 +29,7 @@ async function refusalOf(answer) {
   }
   if (answer.status === 403) return { summary: "Your access was refused", text, retryAfter: 5000, needsLogin: true };
   if (answer.status === 429 || (answer.status === 503 && said)) {
-    return { summary: "The page was turned away", text, retryAfter: 2000 };
+    return { summary: "The page was turned away", text, retryAfter: 2000, mayPass: answer.status === 503 };
   }
   return noAnswer; // from a proxy
 }

@@ -38,3 +38,10 @@ let instanceNames = new Map();
  * @param {string} clientID
  */
 const clientName = (clientID) => instanceNames.get(clientID) ?? clientID;
+
+/**
+ * withCaller adds who has asked over HTTP.
+ * @param {string} clientID
+ * @param {string} [caller]
+ */
+const withCaller = (clientID, caller) => clientName(clientID) + (caller ? ` (${caller})` : "");

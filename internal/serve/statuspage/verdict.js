@@ -42,7 +42,8 @@ function fillFinding(item, finding) {
 function showVerdict(state, summary, findings) {
   $("#verdict").dataset.state = state;
   put($("#summary"), summary);
-  list($("#findings"), "#finding", findings, byPlace, fillFinding);
+  // An element keeps its command for life, so a focused button never copies another one.
+  list($("#findings"), "#finding", findings, (finding, place) => finding.command ?? place, fillFinding);
   document.title = `${summary} · raftlock`;
 }
 

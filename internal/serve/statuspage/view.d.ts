@@ -61,7 +61,7 @@ interface HeldLock {
   held_seconds: number;
   left_seconds: number;
   waiters: number;
-  queue?: { client: string; priority: number; waited_seconds: number }[];
+  queue?: { client: string; caller?: string; priority: number; waited_seconds: number }[];
   lead?: boolean;
   caller?: string;
   stuck?: boolean;
@@ -141,6 +141,7 @@ interface PastEvent {
   kind: string;
   lock?: string;
   holder?: string;
+  caller?: string;
   token?: string;
   reason: string;
   more?: number;

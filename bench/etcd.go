@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 	"go.uber.org/zap"
+
+	"github.com/raftlock/raftlock/bench/internal/host"
 )
 
 func startEtcd(ctx context.Context, in *instance) error {
@@ -41,7 +43,7 @@ func dialEtcd(ctx context.Context, in *instance, addrs []string) error {
 
 // startEtcdMembers starts a cluster with the default settings, and returns its leader.
 func startEtcdMembers(ctx context.Context, in *instance) (*embed.Etcd, error) {
-	addrs, err := freeAddrs(2 * members)
+	addrs, err := host.FreeAddrs(2 * members)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"sync"
 	"time"
+
+	"github.com/raftlock/raftlock/bench/internal/host"
 )
 
 // processes is how a system runs with a process for each member.
@@ -67,7 +69,7 @@ func (p *process) kill() {
 func measureFailover(ctx context.Context, s system, in *instance) (sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	addrs, err := freeAddrs(2 * members)
+	addrs, err := host.FreeAddrs(2 * members)
 	if err != nil {
 		return sample{}, err
 	}

@@ -13,11 +13,13 @@ import (
 
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+
+	"github.com/raftlock/raftlock/bench/internal/host"
 )
 
 // startHashicorp starts what one would write oneself: a map behind hashicorp/raft.
 func startHashicorp(ctx context.Context, in *instance) error {
-	addrs, err := freeAddrs(members)
+	addrs, err := host.FreeAddrs(members)
 	if err != nil {
 		return err
 	}

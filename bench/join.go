@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/raftlock/raftlock/bench/internal/host"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
@@ -41,7 +42,7 @@ func dialJoined(in *instance, addrs []string, shared string) error {
 }
 
 func startJoinedWith(ctx context.Context, in *instance, shared string) (cluster []*embed.Member, err error) {
-	addrs, err := freeAddrs(members)
+	addrs, err := host.FreeAddrs(members)
 	if err != nil {
 		return nil, err
 	}

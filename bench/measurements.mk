@@ -71,6 +71,10 @@ ordinary: ## measure a lock at ordinary rates, beside its bare messages and Redi
 features: ## count what reads, Once, HTTP, idle leaders and jobs cost beside a job, a leader and an open page (Linux, 3 minutes; ARGS=flags)
 	$(MAKE) ordinary ARGS='-systems raftlock -loads idle+bare,300+bare,idle,300,300+read,300+done,300+http,idle+leaders,idle+jobs $(ARGS)'
 
+.PHONY: interfaces
+interfaces: ## time a lock through each interface, beside Redis and etcdctl, and print the table (Linux, 3 minutes; ARGS=flags)
+	@$(GO) -C bench run ./interfaces $(ARGS)
+
 .PHONY: diskless
 diskless: ## measure with an arbiter and data in memory, beside Redis, hashicorp/raft and etcd (Linux, 6 minutes; ARGS=flags)
 	$(GO) -C bench run . -dir /dev/shm -parts rates -workers 1,64,256 -refusers 0 -rounds 5 \

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/raftlock/raftlock/bench/internal/host"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
 )
@@ -75,7 +76,7 @@ func dial(in *instance, config client.Config) error {
 
 // startMembers starts a cluster with the default settings. The leader comes first.
 func startMembers(ctx context.Context, in *instance, secure *tls.Config) (cluster []*embed.Member, err error) {
-	addrs, err := freeAddrs(2 * members)
+	addrs, err := host.FreeAddrs(2 * members)
 	if err != nil {
 		return nil, err
 	}

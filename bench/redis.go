@@ -12,6 +12,8 @@ import (
 
 	"github.com/bsm/redislock"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/raftlock/raftlock/bench/internal/host"
 )
 
 const redisServer = "redis-server"
@@ -42,15 +44,15 @@ func startRedisPipelined(ctx context.Context, in *instance) error {
 
 // startRedisServer starts one Redis that syncs each write before it answers.
 func startRedisServer(ctx context.Context, in *instance) (*redis.Client, error) {
-	addrs, err := freeAddrs(1)
+	addrs, err := host.FreeAddrs(1)
 	if err != nil {
 		return nil, err
 	}
-	host, port, err := net.SplitHostPort(addrs[0])
+	ip, port, err := net.SplitHostPort(addrs[0])
 	if err != nil {
 		return nil, err
 	}
-	server := exec.Command(redisServer, "--bind", host, "--port", port, "--dir", in.dir, "--tcp-backlog", "4096",
+	server := exec.Command(redisServer, "--bind", ip, "--port", port, "--dir", in.dir, "--tcp-backlog", "4096",
 		"--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", "--save", "")
 	if in.volatile {
 		server.Args = append(server.Args, "--appendonly", "no")

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/raftlock/raftlock/bench/internal/host"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
@@ -33,7 +34,7 @@ type fleet struct {
 
 // measureSilence stops the leader's process several times. Its ports stay open, so no connection is refused.
 func measureSilence(ctx context.Context, in *instance, times int) (sample, error) {
-	addrs, err := freeAddrs(instances)
+	addrs, err := host.FreeAddrs(instances)
 	if err != nil {
 		return sample{}, err
 	}

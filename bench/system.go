@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -21,7 +20,6 @@ import (
 const (
 	members = 3
 	ttl     = 5 * time.Minute
-	anyPort = "127.0.0.1:0"
 )
 
 var (
@@ -196,19 +194,6 @@ func awaitLeader[M any](ctx context.Context, cluster []M, leads func(M) bool) (l
 		return nil
 	})
 	return leader, err
-}
-
-// freeAddrs returns n different addresses at which nobody listens.
-func freeAddrs(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", anyPort)
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }
 
 func sleepUntil(ctx context.Context, at time.Time) {

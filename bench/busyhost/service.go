@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"time"
 
+	"github.com/raftlock/raftlock/bench/internal/host"
 	"github.com/raftlock/raftlock/internal/base/secret"
 )
 
@@ -30,7 +31,7 @@ func (s *service) start(shape shape, o options) (err error) {
 	if s.dir, err = os.MkdirTemp("", "busyhost"); err != nil {
 		return err
 	}
-	free, err := freeAddrs(2*instances + 1)
+	free, err := host.FreeAddrs(2*instances + 1)
 	if err != nil {
 		return err
 	}
@@ -46,8 +47,8 @@ func (s *service) start(shape shape, o options) (err error) {
 		j.Role = member
 		return s.startInstances(j)
 	case viaRedis:
-		host, port, _ := net.SplitHostPort(j.Redis)
-		return s.run(exec.Command("redis-server", "--bind", host, "--port", port, "--dir", s.dir, "--appendonly", "yes", "--appendfsync", "always"))
+		ip, port, _ := net.SplitHostPort(j.Redis)
+		return s.run(exec.Command("redis-server", "--bind", ip, "--port", port, "--dir", s.dir, "--appendonly", "yes", "--appendfsync", "always"))
 	}
 	return nil
 }
@@ -90,18 +91,6 @@ func (s *service) close() error {
 		_ = cmd.Wait()         // it reports the kill
 	}
 	return os.RemoveAll(s.dir)
-}
-
-func freeAddrs(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }
 
 // get fails if the instance answers with a server error.

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/raftlock/raftlock/bench/internal/host"
 )
 
 const instances = 3
@@ -51,12 +53,14 @@ func startService(ctx context.Context, of system, parent string) (_ *service, er
 		return nil, err
 	}
 	r := role{Kind: of.kind, Database: filepath.Join(memory, "arbiter.db")}
-	if r.Address, err = freeAddr(); err != nil {
+	free, err := host.FreeAddrs(1)
+	if err != nil {
 		return nil, err
 	}
+	r.Address = free[0]
 	if of.kind == "redis" {
-		host, port, _ := net.SplitHostPort(r.Address) // a listener has had it
-		if err := s.start(exec.CommandContext(ctx, "redis-server", "--bind", host, "--port", port, "--dir", s.dir, "--save", "")); err != nil {
+		ip, port, _ := net.SplitHostPort(r.Address) // a listener has had it
+		if err := s.start(exec.CommandContext(ctx, "redis-server", "--bind", ip, "--port", port, "--dir", s.dir, "--save", "")); err != nil {
 			return nil, err
 		}
 	}
@@ -73,14 +77,6 @@ func (s *service) tempDir(parent string) (string, error) {
 	dir, err := os.MkdirTemp(parent, "ordinary")
 	s.cleanups = append(s.cleanups, func() { _ = os.RemoveAll(dir) }) // the figures are complete
 	return dir, err
-}
-
-func freeAddr() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	return l.Addr().String(), l.Close()
 }
 
 func (s *service) startInstance(ctx context.Context, program string, r role) error {

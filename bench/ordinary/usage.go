@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/raftlock/raftlock/bench/internal/host"
 )
 
 // usage is what processes have used since their start.
@@ -25,11 +25,11 @@ type usage struct {
 func usageOf(processes []*exec.Cmd) (u usage, _ error) {
 	for _, cmd := range processes {
 		pid := cmd.Process.Pid
-		var used unix.Timespec
-		if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the clock of clock_getcpuclockid
-			return u, fmt.Errorf("read the CPU time of process %d: %w", pid, err)
+		used, err := host.CPU(pid)
+		if err != nil {
+			return u, err
 		}
-		u.cpu += time.Duration(used.Nano())
+		u.cpu += used
 		u.memory = max(u.memory, numberIn(fmt.Sprintf("/proc/%d/status", pid), "VmRSS:", 0))
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // the pattern is valid
 		for _, thread := range threads {

@@ -9,8 +9,9 @@ import (
 const (
 	// narrowWindow is how many leases of a set renew at once while none succeeds.
 	narrowWindow = maxCallsAtOnce
-	// wideWindow is how many commands a leader can have in flight. More renewals would only wait there.
-	wideWindow = 8 * maxCallsAtOnce
+	// wideWindow is twice the commands that a leader can have in flight. So its next write is full, although
+	// the answers to the last one have just left. More renewals would only wait there.
+	wideWindow = 16 * maxCallsAtOnce
 )
 
 // renewalWindow bounds the renewals of a set that have not succeeded yet, because each has several goroutines.

@@ -13,6 +13,9 @@ DURATION  ?= 10m
 SEEDS     ?= 1000
 TARGETS   ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 
+# The costly tests, which a plain go test shrinks or leaves out, run in full.
+export RAFTLOCK_FULL ?= 1
+
 # The most that a function may weigh before it has to be taken apart.
 COGNITION := 20
 

@@ -72,3 +72,5 @@ jobs:
           go-version: "1.27.x"
       - run: go run ./cmd/raftlock demo
       - run: go test ./...
+        env:
+          RAFTLOCK_FULL: "1"

@@ -32,7 +32,7 @@ func TestGuaranteesAreTestedByDefault(t *testing.T) {
 				if sources[dir] == nil {
 					sources[dir] = parse(t, dir, func(name string) bool { return isDefaultTestFile(t, dir, name) })
 				}
-				for _, at := range callsOf(sources[dir], test, "LongOnly", "MeasureOnly") {
+				for _, at := range callsOf(sources[dir], test, "FullOnly", "LongOnly", "MeasureOnly") {
 					t.Errorf("%s skips %s, which tests a guarantee: give it fewer rounds instead", at, test)
 				}
 				if len(callsOf(sources[dir], test, "Skip", "Skipf", "SkipNow")) == 0 {

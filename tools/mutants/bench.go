@@ -91,6 +91,7 @@ func (b *bench) test(ctx context.Context, binary, pkg, tests string) verdict {
 	cmd := exec.CommandContext(ctx, binary, "-test.short", "-test.failfast",
 		"-test.run="+tests, "-test.timeout="+testLimit.String())
 	cmd.Dir = filepath.Join(b.root, pkg)
+	cmd.Env = append(cmd.Environ(), "RAFTLOCK_FULL=1") // a test that skips kills nothing
 	said, err := cmd.CombinedOutput()
 	if b.verbose {
 		fmt.Printf("%s", said)

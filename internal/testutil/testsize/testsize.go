@@ -1,9 +1,12 @@
 // Package testsize tells a test how much work it should do, and with which seeds.
 //
-// One variable chooses the size of a run. By default, tests do a few rounds. With
-// RAFTLOCK_LONG=1 ("make long") they do all their rounds, and the tests whose names begin
-// with TestLong run too. The flag -short leaves out some tests that wait in real time, and
-// reduces the rounds under the race detector. The flag -run only selects tests.
+// Two variables choose the size of a run. By default, tests do a few rounds, and the costliest
+// are smaller or left out. With RAFTLOCK_FULL=1, which .ci/run and make set, those run too. With
+// RAFTLOCK_LONG=1 ("make long") all tests do all their rounds, and those whose names begin
+// with TestLong run too.
+//
+// The flag -short leaves out some tests that wait in real time, and reduces the rounds
+// under the race detector. The flag -run only selects tests.
 //
 //	for seed := range testsize.Pick(20, 1000) { ... }
 //
@@ -17,6 +20,25 @@ import (
 	"strconv"
 	"testing"
 )
+
+// Full reports whether the costly tests run at their full size, as they do in CI and in a long run.
+func Full() bool { return os.Getenv("RAFTLOCK_FULL") == "1" || Long() }
+
+// FullOnly skips a costly test unless this is a full run. It is not for the test of a guarantee.
+func FullOnly(tb testing.TB) {
+	tb.Helper()
+	if !Full() {
+		tb.Skip("runs with RAFTLOCK_FULL=1: make test")
+	}
+}
+
+// Less returns few in a default run, and n in a full one.
+func Less[T any](few, n T) T {
+	if Full() {
+		return n
+	}
+	return few
+}
 
 // Long reports whether this is a long run.
 func Long() bool { return os.Getenv("RAFTLOCK_LONG") == "1" }

@@ -10,7 +10,7 @@ base=${1:-$(git rev-parse --quiet --verify origin/HEAD || echo HEAD)}
 git=(git -c core.quotePath=false)
 changed=$("${git[@]}" diff --name-only --no-renames --merge-base "$base" -- && "${git[@]}" ls-files --others --exclude-standard)
 
-# package_of prints the directory whose tests cover a file. It prints nothing for docs and scripts.
+# package_of prints the directories whose tests cover a file. It prints nothing for docs and scripts.
 package_of() {
 	local file=./$1 dir
 	dir=${file%/*}
@@ -20,7 +20,9 @@ package_of() {
 	*.md) return ;;
 	*) [[ $dir != . ]] || return 0 ;; # the root package embeds no files
 	esac
-	if compgen -G "$dir/*.go" >/dev/null; then echo "$dir"; fi
+	for dir in "$dir" "$dir/blackbox"; do
+		if compgen -G "$dir/*.go" >/dev/null; then echo "$dir"; fi
+	done
 }
 
 # Each line is a module's directory, and a package within it.

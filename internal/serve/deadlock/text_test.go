@@ -1,9 +1,10 @@
-package deadlock
+package deadlock_test
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/raftlock/raftlock/internal/serve/deadlock"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -18,7 +19,7 @@ func TestAdviceFitsTheCycle(t *testing.T) {
 		for link := range strings.FieldsSeq(cycle) {
 			d.Links = append(d.Links, &pb.Deadlock_Link{LockId: link[:1], WaitsFor: link[1:]})
 		}
-		if got := Advice(d); strings.Contains(got, "same order") != want.order || strings.Contains(got, "release a lock before") != want.release {
+		if got := deadlock.Advice(d); strings.Contains(got, "same order") != want.order || strings.Contains(got, "release a lock before") != want.release {
 			t.Errorf("%s: %s", cycle, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package grpcclient_test
+package blackbox_test
 
 import (
 	"context"

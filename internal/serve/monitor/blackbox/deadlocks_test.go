@@ -1,4 +1,4 @@
-package monitor_test
+package blackbox_test
 
 import (
 	"context"

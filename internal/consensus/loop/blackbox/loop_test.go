@@ -1,4 +1,4 @@
-package loop_test
+package blackbox_test
 
 import (
 	"context"

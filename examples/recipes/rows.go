@@ -33,8 +33,12 @@ CREATE INDEX row_jobs_start_at ON row_jobs (job, start_at)`
 type Rows struct {
 	Name   string // of the job, such as "shop/digests"
 	DB     *sql.DB
-	Fenced *fence.DB     // with the default table
-	Spread time.Duration // each row starts late by its own fixed part of this; keep it below the rows' intervals
+	Fenced *fence.DB
+	// FenceTable is the name that Fenced has got with fence.WithTable, if any. It becomes part of Prune's SQL.
+	FenceTable string
+	// Spread delays each row by its own fixed part of this. Rows start with a sweep, so make it several
+	// times the interval of the sweeps, but less than that of the rows.
+	Spread time.Duration
 
 	// Work commits at most once for each row and due time. What it does outside tx can happen twice.
 	Work func(ctx context.Context, tx *sql.Tx, id string, due time.Time) error

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"database/sql"
@@ -16,8 +17,9 @@ const rowHistory = 7 * 24 * time.Hour
 // It is safe to repeat, and needs no token of its own.
 func (r Rows) Prune(ctx context.Context, due time.Time, _ int64) error {
 	const ofRows = "substr(name, 1, length(CAST($1 AS TEXT))) = $1" // LIKE would take a _ in the job's name for any character
+	table := cmp.Or(r.FenceTable, "raftlock_fences")
 	prefix, cutoff := r.fenceName(""), due.Add(-rowHistory).UnixNano()
-	if _, err := r.DB.ExecContext(ctx, "DELETE FROM raftlock_fences_runs WHERE "+ofRows+" AND due < $2", prefix, cutoff); err != nil {
+	if _, err := r.DB.ExecContext(ctx, "DELETE FROM "+table+"_runs WHERE "+ofRows+" AND due < $2", prefix, cutoff); err != nil {
 		return err
 	}
 	tx, err := r.DB.BeginTx(ctx, nil)
@@ -25,14 +27,14 @@ func (r Rows) Prune(ctx context.Context, due time.Time, _ int64) error {
 		return err
 	}
 	defer tx.Rollback()
-	names, err := texts(tx.QueryContext(ctx, "DELETE FROM raftlock_fences WHERE "+ofRows+
-		" AND NOT EXISTS (SELECT 1 FROM raftlock_fences_runs runs WHERE runs.name = raftlock_fences.name) RETURNING name", prefix))
+	names, err := texts(tx.QueryContext(ctx, "DELETE FROM "+table+" AS tokens WHERE "+ofRows+
+		" AND NOT EXISTS (SELECT 1 FROM "+table+"_runs runs WHERE runs.name = tokens.name) RETURNING name", prefix))
 	if err != nil {
 		return err
 	}
 	for _, name := range names { // a second row says which service has the name
 		service := fmt.Sprintf("raftlock:service:%.16x", sha256.Sum256([]byte(name)))
-		if _, err := tx.ExecContext(ctx, "DELETE FROM raftlock_fences WHERE name = $1", service); err != nil {
+		if _, err := tx.ExecContext(ctx, "DELETE FROM "+table+" WHERE name = $1", service); err != nil {
 			return err
 		}
 	}

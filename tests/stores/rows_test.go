@@ -94,6 +94,7 @@ func checkRows(t *testing.T, d database) {
 	d.withDigests(t, "Spread", checkRowsSpread)
 	d.withDigests(t, "Failures", checkRowsThatFail)
 	d.withDigests(t, "Prune", checkRowsPrune)
+	d.withDigests(t, "OwnTable", func(t *testing.T, rows *digests) { checkRowsWithAnotherTable(t, rows, d.dialect) })
 	d.withDigests(t, "TwoJobs", checkRowsOfTwoJobs)
 }
 
@@ -214,6 +215,19 @@ func checkRowsPrune(t *testing.T, d *digests) {
 	must(t, d.SetOnce(d.ctx, "once", time.Now()))
 	wantErr(t, d.Sweep(d.ctx, time.Now(), d.token-1), fence.ErrStale)
 	d.want("once", "00:00")
+}
+
+func checkRowsWithAnotherTable(t *testing.T, d *digests, dialect fence.Dialect) {
+	d.FenceTable = "row_fences"
+	d.exec("DROP TABLE IF EXISTS row_fences_runs", "DROP TABLE IF EXISTS row_fences")
+	d.Fenced = fence.NewDB(d.pool, dialect, fence.WithTable(d.FenceTable))
+	must(t, d.Fenced.CreateTable(d.ctx))
+	must(t, d.SetOnce(d.ctx, "once", time.Now()))
+	d.sweep(1, time.Minute)
+	d.wantRows("row_fences_runs", 1)
+	must(t, d.Prune(d.ctx, time.Now().AddDate(0, 1, 0), 0))
+	d.wantRows("row_fences_runs", 0)
+	d.wantRows("row_fences", 2) // the job, and its service
 }
 
 // The jobs have the same tenants, and one's name begins with the other's.

@@ -229,8 +229,6 @@
 // These English texts are part of the protocol, and cannot change. TestParsedTextsNeverChange pins them, unless
 // the item names another test. To improve one, reword it where it is displayed.
 //
-//   - `; ` is sent in the health message of a serving member. `raftlock status` of 069c91ee uses it to find
-//     the warnings that follow it.
 //   - `the leader did not propose the call in time` is sent in the reply to a forwarded call. The reader uses
 //     it to recognize a stalled leader (internal/serve/nodebackend/proposal.go).
 //   - `for field 'NAME': ` is sent in the message of a validation error. The reader uses it to extract the
@@ -243,9 +241,7 @@
 //     lock.
 //
 // The other texts of Step.Why appear in audit records, so they do not change either. Other sentences inside
-// JSON and audit records, such as `problem` and `error`, are for people and may be reworded. The command also
-// recognizes some reasons (cmd/raftlock/internal/connect/errors.go) why an instance is not serving, but only to
-// word its own error.
+// JSON and audit records, such as `problem` and `error`, are for people and may be reworded.
 //
 // [rollback]: https://github.com/raftlock/raftlock/blob/main/docs/guides/operations.md#rollback
 package formats

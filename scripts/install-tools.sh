@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Usage: install-tools.sh PROGRAM[:PACKAGE]...
 # Installs the programs that are missing with apt-get. PACKAGE defaults to the program's name.
+# For a library, PROGRAM is the absolute path of one of its files or directories.
 set -euo pipefail
 
 missing=()
 for tool in "$@"; do
-	command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
+	[[ $tool == /* && -e ${tool%:*} ]] || command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
 done
 ((${#missing[@]})) || exit 0
 

@@ -18,7 +18,8 @@ import (
 const seatedFor = 1500 * time.Millisecond
 
 // arbiterSearch is how long a new instance may need to find its cluster through the arbiter, or to found one.
-const arbiterSearch = 10 * time.Second
+// A bootstrap takes three renewal intervals, and the other instances then need up to two more to get the secret.
+const arbiterSearch = 20 * time.Second
 
 // transitions is what the leaders' views have told about instances that come and go. It lets a status
 // tell a planned change from a failure. Its maps never change, so copies may share them.

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/join/autopilot"
 	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/serve/backend"
@@ -200,5 +203,46 @@ func TestNewcomerIsJoiningWhileItMayStillFindItsCluster(t *testing.T) {
 		if v := viewOf(t.Context(), newcomer); v.State != overview.Down {
 			t.Errorf("in an outage: %s: %v", v.State, v.Findings)
 		}
+	})
+}
+
+// secretGate connects an instance only once it has a secret.
+type secretGate struct {
+	raftlock.Transport
+	isOpen atomic.Bool
+}
+
+func (g *secretGate) Dial(ctx context.Context, addr string) (raftlock.PeerStream, error) {
+	if !g.isOpen.Load() {
+		return nil, errors.New("no secret yet")
+	}
+	return g.Transport.Dial(ctx, addr)
+}
+
+// The others get the secret only with a renewal after the bootstrap.
+func TestFirstStartWithAGeneratedSecretStaysCalm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, store := newSite(t), new(arbitertest.Memory)
+		var streams sync.WaitGroup
+		var all []*Instance
+		for _, host := range []string{"a", "b", "c"} {
+			in := s.start(host, func(cfg *Config) {
+				gate := &secretGate{Transport: cfg.Transport}
+				cfg.Resolve = nil
+				cfg.Ephemeral, cfg.Arbiter, cfg.Transport, cfg.UseSecret = true, store, gate, func(*secret.Keyring) { gate.isOpen.Store(true) }
+			})
+			all = append(all, in)
+			time.Sleep(170 * time.Millisecond)
+		}
+		time.Sleep(8 * time.Second)
+		for _, in := range all {
+			s.followPage(&streams, in)
+		}
+		time.Sleep(10 * time.Second)
+		for _, in := range all {
+			in.Leave()
+			s.check(in.Close())
+		}
+		streams.Wait()
 	})
 }

@@ -423,7 +423,7 @@ type Contention struct {
 	WaitSeconds []float32 `protobuf:"fixed32,9,rep,packed,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
 	// Only between members: the row is about this minute alone, counted from 1970.
 	Minute int64 `protobuf:"varint,10,opt,name=minute,proto3" json:"minute,omitempty"`
-	// How many waits have ended in each of the last 11 minutes. The last is the minute of `until`.
+	// How many waits have ended with a grant in each of the last 11 minutes. The last is the minute of `until`.
 	RecentWaits   []int64 `protobuf:"varint,100,rep,packed,name=recent_waits,json=recentWaits,proto3" json:"recent_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -160,7 +160,7 @@ func (c *contention) top(now int64) (list []*pb.Contention) {
 		row, waits := sum.message(), make([]int64, minutes)
 		for i, locks := range hour {
 			if t := locks[sum.lock]; t != nil {
-				row.WaitSeconds[i], waits[i] = float32(micros(t.total).Seconds()), t.waits
+				row.WaitSeconds[i], waits[i] = float32(micros(t.total).Seconds()), t.waits-t.timedOut-t.cancelled
 			}
 		}
 		row.RecentWaits = waits[minutes-recentMinutes:]

@@ -45,10 +45,10 @@ type History struct {
 	failure    string // the note that says why it cannot be read
 
 	// A search does not narrow these.
-	recentWaits   map[string][]int64   // by lock; see pb.Contention
-	lost          map[string]time.Time // the last loss of each instance
-	expired       int32                // in the last minute
-	dropsExpiries bool                 // expired is only a lower bound
+	contention    map[string]*pb.Contention // by lock
+	lost          map[string]time.Time      // the last loss of each instance
+	expired       int32                     // in the last minute
+	dropsExpiries bool                      // expired is only a lower bound
 }
 
 // Contention is a pb.Contention.
@@ -152,9 +152,9 @@ func historyOf(all *pb.History, matches filter) History {
 
 // keepForVerdict counts the expiries here, because all instances show the leader's history, and a new member's own count begins at zero.
 func (h *History) keepForVerdict(all *pb.History) {
-	h.recentWaits, h.lost = map[string][]int64{}, map[string]time.Time{}
+	h.contention, h.lost = map[string]*pb.Contention{}, map[string]time.Time{}
 	for _, c := range all.Contended {
-		h.recentWaits[c.LockId] = c.RecentWaits
+		h.contention[c.LockId] = c
 	}
 	minuteAgo := h.Until.Add(-time.Minute)
 	h.dropsExpiries = all.ExpiriesDroppedUntil != nil && all.ExpiriesDroppedUntil.AsTime().After(minuteAgo)

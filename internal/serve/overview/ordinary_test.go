@@ -19,12 +19,12 @@ import (
 
 var patient = client.WithWait(time.Hour)
 
-// arrive starts a caller that holds "a" for a time after each pause, however many wait.
-func (s scene) arrive(pause, holds time.Duration) {
+// arrive starts a caller after each pause, however many wait.
+func (s scene) arrive(pause time.Duration, work func(context.Context, client.Client)) {
 	var callers sync.WaitGroup
 	s.Cleanup(callers.Wait)
 	s.repeat(1, pause, func(ctx context.Context, locks client.Client) {
-		callers.Go(func() { do("a", holds, patient)(ctx, locks) })
+		callers.Go(func() { work(ctx, locks) })
 	})
 }
 
@@ -34,6 +34,10 @@ func TestQueueThatMovesIsNoWarning(t *testing.T) {
 		"a burst that drains": func(s scene) { s.repeat(60, time.Hour, do("a", 3*time.Second, patient)) },
 		"12 callers in turn":  func(s scene) { s.repeat(12, 0, do("a", 3*time.Second, patient)) },
 		"40 callers in turn":  func(s scene) { s.repeat(40, 0, do("a", 3*time.Second, patient)) },
+		"urgent callers pass a long queue": func(s scene) {
+			s.repeat(20, 0, do("a", 3*time.Second, patient))
+			s.repeat(1, 4*time.Second, do("a", time.Second, patient, client.WithPriority(1)))
+		},
 		"a burst behind a long queue": func(s scene) {
 			s.repeat(12, 0, do("a", 3*time.Second, patient))
 			time.Sleep(time.Minute)
@@ -55,17 +59,33 @@ func TestQueueThatMovesIsNoWarning(t *testing.T) {
 	}
 }
 
-func TestQueueThatGrowsForGoodIsAWarning(t *testing.T) {
-	inScene(t, func(s scene) {
-		s.arrive(time.Second, 3*time.Second)
-		time.Sleep(50 * time.Second)
-		for range 12 {
-			time.Sleep(11 * time.Second)
-			if v := s.read("another lock"); v.State != overview.Warning || !finds(v, "and keeps growing") {
-				s.Fatalf("with %d waiters: %v", v.Waiters, v.Findings)
-			}
-		}
-	})
+func TestQueueThatFailsItsCallersIsAWarning(t *testing.T) {
+	starve := func(s scene) {
+		s.repeat(3, 0, do("a", 2*time.Second, patient))
+		time.Sleep(time.Second)
+		s.repeat(1, 0, do("a", time.Second, patient, client.WithPriority(-1)))
+	}
+	for title, c := range map[string]struct {
+		play func(scene)
+		want string
+	}{
+		"it grows for good":          {func(s scene) { s.arrive(time.Second, do("a", 3*time.Second, patient)) }, "faster than it moves"},
+		"only timeouts keep it flat": {func(s scene) { s.arrive(time.Second, do("a", 3*time.Second, client.WithWait(time.Minute))) }, "faster than it moves"},
+		"a waiter starves":           {starve, "higher priority"},
+	} {
+		t.Run(title, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				c.play(s)
+				time.Sleep(50500 * time.Millisecond)
+				for range 12 {
+					time.Sleep(11 * time.Second)
+					if v := s.read("another lock"); v.State != overview.Warning || !finds(v, c.want) {
+						s.Fatalf("with %d waiters: %v", v.Waiters, v.Findings)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestRestartThatThePageAdvisesEndsTheOutage(t *testing.T) {

@@ -36,6 +36,7 @@ type queue struct {
 	callers     []string      // the last of those, the latest first
 	moves       bool          // it was granted while its oldest waiter waited
 	grows       bool          // see hasGrown
+	starves     bool          // see History.starves
 	deadlocked  bool
 	lostAt      time.Time // when the history has lost the holder's instance, or zero
 }
@@ -44,7 +45,7 @@ func (q *queue) isStuck() bool { return q.blocked >= longWait }
 
 func (q *queue) isLong() bool {
 	pilesUp := contenders(q.LockInfo) >= longQueue && !q.moves && q.longestWait >= pileWait
-	return pilesUp || q.grows
+	return pilesUp || q.grows || q.starves
 }
 
 // queues are all that the verdict needs of the locks. To read them costs nothing for a lock that nobody waits for.
@@ -90,7 +91,8 @@ func readQueues(ctx context.Context, from Source, history func() History) (all q
 			b = ofIdle[info.LockID]
 		}
 		q := queueOf(info, b, now)
-		q.deadlocked, q.grows, q.lostAt = len(h.DeadlocksOf(info.LockID)) > 0, h.hasGrown(info, q.longestWait), h.lossOfHolder(info)
+		q.deadlocked, q.lostAt = len(h.DeadlocksOf(info.LockID)) > 0, h.lossOfHolder(info)
+		q.grows, q.starves = h.hasGrown(info, q.longestWait), h.starves(info, now)
 		all.worstFirst = append(all.worstFirst, q)
 	}
 	slices.SortStableFunc(all.worstFirst, func(a, b queue) int { return compareQueues(&b, &a) })

@@ -48,13 +48,16 @@ func (all *queues) findings(now time.Time) (found []Finding) {
 }
 
 func (q *queue) longFinding() Finding {
-	trend, end := "", "moves"
-	if q.grows {
-		trend, end = ", and keeps growing", "stops growing"
+	trend, cure, end := "", "split it into several locks", "the queue moves"
+	switch {
+	case q.grows:
+		trend, end = ", and callers come faster than it moves", "the queue keeps up"
+	case q.starves:
+		trend, cure, end = ", and callers with a higher priority keep passing the others", "give all callers the same priority", "those waiters are served or give up"
 	}
 	f := warning(`The queue of "%s" has %s%s. The oldest has waited for %s.`, q.LockID, count(q.WaiterCount, "waiter"), trend, Span(q.longestWait.Seconds()))
 	f.Lock = q.LockID
-	return f.advise("If that lasts, hold the lock for less time, or split it into several locks. This warning ends when the queue " + end + ".")
+	return f.advise("If that lasts, hold the lock for less time, or " + cure + ". This warning ends when " + end + ".")
 }
 
 // stuckFinding is given the jobs that run with the holder's client ID.

@@ -47,7 +47,7 @@
 // them use the same locks, so you can mix them. [The guide] has a program that uses each part.
 //
 // The interfaces never get another method, so your mocks keep compiling. A client over the
-// network and an embedded member's client behave the same.
+// network and an embedded member's client give the same guarantees, but [differ in some details].
 //
 // # Guarantees
 //
@@ -85,5 +85,6 @@
 // grant. Each client that you build has its own connections and metrics. Dial returns one client with all three
 // interfaces. A client connects at its first call, and finds the leader.
 //
+// [differ in some details]: https://github.com/raftlock/raftlock/blob/main/docs/guides/remote.md#how-clients-differ
 // [The guide]: https://github.com/raftlock/raftlock/blob/main/docs/guides/remote.md#the-published-api
 package client

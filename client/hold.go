@@ -84,7 +84,8 @@ func WithWait(longest time.Duration) HoldOption {
 }
 
 // NoWait makes [Hold] return [ErrLockHeld] instead of waiting if the lock is held. During an
-// outage, the client still retries for about 20 s. Use a context deadline to fail sooner.
+// outage, the client still retries: for about 20 s if it is from [Dial], and for 30 s under embed.Run.
+// Use a context deadline to fail sooner.
 func NoWait() HoldOption {
 	return func(o *holdOptions) { o.req.Wait, o.req.WaitTimeout = false, 0 }
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/testcluster"
 )
 
-// refreshCatalog is the recipe of docs/guides/locks.md.
+// refreshCatalog is the recipe of docs/guides/recipes.md.
 func refreshCatalog(ctx context.Context, locks client.Client, isStale func(context.Context) bool, rebuild func(context.Context, int64) error) error {
 	var stale bool
 	err := client.Do(ctx, locks, "catalog", func(ctx context.Context, _ int64) error {

@@ -50,7 +50,8 @@ spec:
       # Kubernetes would set variables named RAFTLOCK_… for a service of this name.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 15
+      # Like any process with raftlock, it needs up to 30 s from SIGTERM.
+      terminationGracePeriodSeconds: 30
       securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
       affinity:
         podAntiAffinity:

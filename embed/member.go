@@ -75,7 +75,7 @@ func Open(cfg Config) (*Member, error) {
 
 // Start is like [Open], but waits until the instance can serve calls. ctx limits only this wait.
 // Give it a deadline: a new cluster may wait for its arbiter, "raftlock init", or all fixed members. With an
-// arbiter, allow at least 20 s. After a crash of all instances, starts may fail for 90 s. If
+// arbiter, allow at least 20 s. After a crash of all instances, starts may fail for about 100 s. If
 // ctx is done first, the error says what is missing. If the member fails during the wait, Start
 // returns the cause, such as [raftlock.ErrDiskLost]. If Start fails, it leaves nothing open.
 //

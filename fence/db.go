@@ -145,7 +145,8 @@ func (d *DB) OnlyNamed() *DB {
 // another arbiter, Tx then returns [ErrOtherService], and stores nothing.
 //
 // If this process got the token for several locks with client.And, and the name is one of them, Tx checks the
-// token for all of them. That works with any context, also after the hold has ended. See [DB.OnlyNamed].
+// token for all of them. That works with any context. After the hold has ended, it works while the set is among
+// the latest 8 MiB of sets, which the process remembers. See [DB.OnlyNamed].
 //
 // Tx calls fn at most once. It commits if fn returns nil. It rolls back if fn panics, if ctx ends,
 // or if fn returns an error, which Tx then returns. If the commit gets no answer, the error

@@ -62,7 +62,8 @@
 // The tests run each of these recipes.
 //
 //   - An HTTP service: [Guard.Handler], and the example with it.
-//   - sqlc, sqlx, GORM, pgx, a single row, and Redis: [docs/guides/fencing.md]. Tokens have 16
+//   - sqlc, sqlx, GORM and pgx: [docs/guides/fencing.md].
+//   - A single row, and Redis: [docs/guides/other-stores.md]. Tokens have 16
 //     digits. They fit neither a 32-bit column nor a number that Lua prints.
 //   - A file: the example named file. The token is stored in the file, which is
 //     replaced atomically under a file lock.
@@ -127,5 +128,6 @@
 // table.
 //
 // [docs/guides/fencing.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/fencing.md
+// [docs/guides/other-stores.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/other-stores.md
 // [Fencing and your database]: https://github.com/raftlock/raftlock/blob/main/docs/guides/databases.md
 package fence

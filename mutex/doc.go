@@ -25,12 +25,12 @@
 //
 // A Set also has Lock, TryLock and Unlock by name, so it implements certmagic's Locker and TryLocker.
 //
-// [docs/guides/locks.md] is the guide.
+// [docs/guides/recipes.md] is the guide.
 //
 // # Choosing a set
 //
-// Without Keep, one use costs two commits, as client.Do does. Use client.Do if a lock is seldom used, or if you
-// need read locks, semaphores, priorities or several locks at once. All durations in options must be positive.
+// Without Keep, one use usually waits for one commit, as client.Do does. Use client.Do if a lock is seldom used, or if
+// you need read locks, semaphores, priorities or several locks at once. All durations in options must be positive.
 //
 // At shutdown, Close cancels all waits and all holders' contexts with mutex.ErrClosed, and releases each lock
 // when its holder has finished.
@@ -124,7 +124,7 @@
 // cannot be told that a lock is lost either. So a process that is cut off from the cluster finishes its
 // order, while another may obtain the same certificate.
 //
-// [docs/guides/locks.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#hot-locks
+// [docs/guides/recipes.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/recipes.md#hot-locks
 // [well below it]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#timeouts-and-deadlines
 // [the errors of client.Do]: https://github.com/raftlock/raftlock/blob/main/docs/reference/errors.md#do-and-hold
 package mutex

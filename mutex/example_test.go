@@ -11,7 +11,7 @@ import (
 	"github.com/raftlock/raftlock/mutex/testdata/certmagic"
 )
 
-// These are the programs of docs/guides/locks.md, and of the package's documentation.
+// These are the programs of docs/guides/recipes.md, and of the package's documentation.
 
 func saveCart(ctx context.Context, locks client.RaftLockClient, save func(context.Context, int64) error) error {
 	carts := mutex.New(locks, mutex.Keep(time.Second), mutex.WithTTL(10*time.Second))

@@ -47,7 +47,7 @@
 // [separate servers].
 //
 // [extend their timeouts]: https://github.com/raftlock/raftlock/blob/main/docs/design.md#a-busy-process
-// [a TTL that allows for the delay]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#the-shortest-ttl-that-works
+// [a TTL that allows for the delay]: https://github.com/raftlock/raftlock/blob/main/docs/guides/scale.md#the-shortest-ttl-that-works
 // [A failover is slower]: https://github.com/raftlock/raftlock/blob/main/docs/reference/benchmarks.md#a-fault-during-a-spike
 // [separate servers]: https://github.com/raftlock/raftlock/blob/main/docs/guides/other-setups.md#separate-servers
 package pace

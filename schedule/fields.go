@@ -54,7 +54,7 @@ var year = regexp.MustCompile(`\d{4}`)
 // spreadStart finds the hashed value of Jenkins, and the random one of OpenBSD's cron.
 var spreadStart = regexp.MustCompile(`(?i)(^|,)H($|[,/(])|^[\w,/-]*~[\w,/~-]*$`)
 
-const rowsRecipe = "https://github.com/raftlock/raftlock/blob/main/docs/guides/jobs.md#a-job-for-each-row"
+const rowsRecipe = "https://github.com/raftlock/raftlock/blob/main/docs/guides/recipes.md#a-job-for-each-row"
 
 // weekdayNumber finds the numbers that stand for a day, and not for a step or a week of the month.
 var weekdayNumber = regexp.MustCompile(`(?:^|[+,-])(\d+)`)

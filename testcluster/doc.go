@@ -13,7 +13,7 @@
 // virtual: an idle hour costs milliseconds. Give New the bubble's own t.
 //
 // [Explore] chooses the faults for you, and injects them at the calls of your database or fake store, to find
-// locking bugs in your service. [docs/guides/testing.md] shows a bug, its timeline and the fix.
+// locking bugs in your service. [docs/guides/explore.md] shows a bug, its timeline and the fix.
 // [docs/reference/explore.md] has the rules and limits.
 //
 // # Faults
@@ -94,7 +94,7 @@
 // httptest.ResponseRecorder instead. A goroutine that waits for a mutex also stops virtual time.
 //
 // The examples are tests of a crash, a network partition and a rollout, which you can copy.
-// [docs/guides/first-steps.md] has a complete test of a service.
+// [docs/guides/testing.md] has plain unit tests of a service.
 //
 // # Mutexes in virtual time
 //
@@ -110,7 +110,7 @@
 // checker such as goleak still sees them.
 //
 // [docs/guides/testing.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/testing.md
-// [docs/guides/first-steps.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/first-steps.md
-// [mutex.Set]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md#hot-locks
+// [docs/guides/explore.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/explore.md
+// [mutex.Set]: https://github.com/raftlock/raftlock/blob/main/docs/guides/recipes.md#hot-locks
 // [docs/reference/explore.md]: https://github.com/raftlock/raftlock/blob/main/docs/reference/explore.md
 package testcluster

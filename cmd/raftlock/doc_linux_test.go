@@ -18,17 +18,17 @@ import (
 
 var crontab = regexp.MustCompile(`(?m)^0 2 \* \* \*  raftlock (once .* -- \./report)$`)
 
-// The line for the crontab in docs/guides/jobs.md, on three machines at once, runs the report
+// The line for the crontab in docs/guides/shell.md, on three machines at once, runs the report
 // once. No machine prints anything: cron would mail it.
 func TestCrontabRecipe(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/guides/jobs.md")
+	page, err := os.ReadFile("../../docs/guides/shell.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	line := crontab.FindSubmatch(page)
 	if line == nil {
-		t.Fatal("docs/guides/jobs.md has no such line")
+		t.Fatal("docs/guides/shell.md has no such line")
 	}
 	f, dir := newFleet(t, 3, nil), t.TempDir()
 	// A link, because a script that was just written may be "busy" while other tests fork.
@@ -309,7 +309,7 @@ func runScript(t *testing.T, script string) string {
 	return out.String()
 }
 
-// workdir is a directory in which the shell lines of docs/guides/jobs.md can run.
+// workdir is a directory in which the shell lines of docs/guides/shell.md can run.
 type workdir struct {
 	*fleet
 	dir string
@@ -345,13 +345,13 @@ func (k workdir) log() string {
 }
 
 func shellRecipes(t *testing.T) (nightly, deploy, script, steps string) {
-	page, err := os.ReadFile("../../docs/guides/jobs.md")
+	page, err := os.ReadFile("../../docs/guides/shell.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 4 {
-		t.Fatalf("docs/guides/jobs.md has %d shell programs, and 4 have a test", len(blocks))
+		t.Fatalf("docs/guides/shell.md has %d shell programs, and 4 have a test", len(blocks))
 	}
 	if warnings := strings.Count(string(page), "**Do not use it"); warnings != len(blocks) {
 		t.Errorf("%d of %d recipes say when not to use them", warnings, len(blocks))

@@ -77,7 +77,8 @@ func TestDeploymentsSetVariablesThatExist(t *testing.T) {
 	}
 	for _, file := range []string{
 		"contrib/kubernetes.yaml", "examples/service/kubernetes.yaml", "contrib/raftlock.service", "contrib/Dockerfile",
-		"docs/guides/deployment.md", "docs/guides/other-setups.md", "contrib/README.md",
+		"docs/guides/deployment.md", "docs/guides/scale.md", "docs/reference/instances.md",
+		"docs/guides/other-setups.md", "contrib/README.md",
 	} {
 		text, err := os.ReadFile("../../" + file)
 		if err != nil {

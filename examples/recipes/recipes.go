@@ -1,7 +1,7 @@
 // Package recipes has solutions to copy. Its tests run them on several instances. Those of [Rows] need
-// a database, and are in tests/stores. [docs/guides/locks.md] explains the calls and options that they use.
+// a database, and are in tests/stores. [docs/guides/recipes.md] explains the calls and options that they use.
 //
-// [docs/guides/locks.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/locks.md
+// [docs/guides/recipes.md]: https://github.com/raftlock/raftlock/blob/main/docs/guides/recipes.md
 package recipes
 
 import (

@@ -25,7 +25,7 @@ import (
 	_ "github.com/raftlock/raftlock/prommetrics"
 )
 
-const page = "../../docs/guides/troubleshooting.md"
+const page, reference = "../../docs/guides/troubleshooting.md", "../../docs/reference/messages.md"
 
 // With HOST_PROTO, this program registers a file of that path, as generated code does.
 func init() {
@@ -114,7 +114,7 @@ func defaultMetrics() (names []string) {
 
 func TestPageListsWhatAnImportRegisters(t *testing.T) {
 	left := registered()
-	_, section, _ := strings.Cut(readText(t, page), "### What an import registers")
+	_, section, _ := strings.Cut(readText(t, reference), "## What an import registers")
 	section, _, _ = strings.Cut(section, "\n#")
 	for _, row := range regexp.MustCompile("(?m)\\| `([^|]*)` \\|\r?$").FindAllStringSubmatch(section, -1) {
 		for pattern := range strings.SplitSeq(row[1], "`, `") {

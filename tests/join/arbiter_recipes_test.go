@@ -29,7 +29,7 @@ func (s *site) runJob(c client.Client, name string) (runs *atomic.Int64, stop fu
 	return runs, func() { cancel(); job.Wait() }
 }
 
-// See "A shared database" in docs/guides/arbiter.md.
+// See "A shared database" in docs/guides/databases.md.
 func TestDevelopersMachineLeadsAndRunsJobsWithoutAVote(t *testing.T) {
 	withoutJoin(t, 1, func(t *testing.T, s *site) {
 		laptop := s.Start("")

@@ -15,7 +15,7 @@ func TestEveryOptionIsInTheTableOfItsPage(t *testing.T) {
 	for dir, tables := range map[string]string{
 		"client":   section(t, "docs/guides/locks.md", "Options") + section(t, "docs/guides/remote.md", "The published API"),
 		"fence":    section(t, "docs/guides/fencing.md", "Options"),
-		"mutex":    section(t, "docs/guides/locks.md", "Hot locks"),
+		"mutex":    section(t, "docs/guides/recipes.md", "Hot locks"),
 		"group":    section(t, "docs/guides/groups.md", "Options"),
 		"schedule": section(t, "docs/guides/jobs.md", "Options"),
 	} {

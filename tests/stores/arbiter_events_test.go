@@ -115,13 +115,15 @@ func TestTimeWithoutLocks(t *testing.T) {
 }
 
 func requireEventForEachRow(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/guides/operations.md")
-	must(t, err)
-	_, table, _ := strings.Cut(string(guide), "| A new leader runs after |\n|---|---|---|\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	for row := range strings.SplitSeq(table, "\n") {
-		if !slices.ContainsFunc(outageEvents, func(e outageEvent) bool { return strings.HasPrefix(row, "| "+e.row) }) {
-			t.Errorf("no event runs the row %q", row)
+	for _, page := range []string{"guides/operations.md", "reference/instances.md"} {
+		guide, err := os.ReadFile("../../docs/" + page)
+		must(t, err)
+		_, table, _ := strings.Cut(string(guide), "| A new leader runs after |\n|---|---|---|\n")
+		table, _, _ = strings.Cut(table, "\n\n")
+		for row := range strings.SplitSeq(table, "\n") {
+			if !slices.ContainsFunc(outageEvents, func(e outageEvent) bool { return strings.HasPrefix(row, "| "+e.row) }) {
+				t.Errorf("no event runs the row %q", row)
+			}
 		}
 	}
 }

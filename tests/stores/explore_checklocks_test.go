@@ -137,7 +137,7 @@ func TestCheckLocksOnSQLite(t *testing.T) {
 
 // The guide's report must occur in a real one, except for its files and lines.
 func TestCheckLocksReportsAsInTheGuide(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/testing.md")
+	page, err := os.ReadFile("../../docs/guides/explore.md")
 	must(t, err)
 	shown := regexp.MustCompile("(?s)## CheckLocks.*?```text\n(.*?)\n```").FindSubmatch(page)[1]
 	told := regexp.MustCompile(`bank\\.go:\d+`).ReplaceAllString(regexp.QuoteMeta(string(shown)), `\w+\.go:\d+`)

@@ -63,7 +63,7 @@ func exploreGuide(t *testing.T) {
 
 // The guide's report must occur in a real one, except for its numbers and its files.
 func TestExploreGuide(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/testing.md")
+	page, err := os.ReadFile("../../docs/guides/explore.md")
 	must(t, err)
 	_, shown, _ := strings.Cut(string(page), "```text\n")
 	shown, _, _ = strings.Cut(shown, "```")

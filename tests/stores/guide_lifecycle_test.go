@@ -18,7 +18,7 @@ import (
 	"github.com/raftlock/raftlock/schedule"
 )
 
-// sqliteOptions are those of docs/guides/arbiter.md.
+// sqliteOptions are those of docs/guides/databases.md.
 const sqliteOptions = "?_pragma=busy_timeout(5000)&_txlock=immediate"
 
 type reporter struct {

@@ -21,7 +21,7 @@ const writers = 4
 
 // published returns the code blocks under a heading of the page.
 func published(t *testing.T, heading string, want int) (blocks []string) {
-	page, err := os.ReadFile("../../docs/guides/fencing.md")
+	page, err := os.ReadFile("../../docs/guides/other-stores.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")

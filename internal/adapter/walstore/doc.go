@@ -150,7 +150,7 @@
 // # Two exceptions to a library's manners
 //
 // Both are the WAL package's, and why nothing but package embed wires this one
-// in: it registers Prometheus collectors and protobuf files at init (docs/guides/troubleshooting.md#what-an-import-registers), and
+// in: it registers Prometheus collectors and protobuf files at init (docs/reference/messages.md#what-an-import-registers), and
 // its segment size is a variable of the process (wal.SegmentSizeBytes), which
 // the first Open sets to 16 MiB, for a host that uses the same package too
 // (2 MiB for a scratch directory in memory; UseSegmentSize is for tests). Otherwise a Store has no globals,

@@ -288,7 +288,7 @@
 // [the guarantees]: https://github.com/raftlock/raftlock/blob/main/docs/reference/guarantees.md
 // [a margin for clock drift]: https://github.com/raftlock/raftlock/blob/main/docs/reference/guarantees.md#time
 // [moved a raw Acquire]: https://github.com/raftlock/raftlock/blob/main/docs/design.md#the-path-of-a-call
-// [overload]: https://github.com/raftlock/raftlock/blob/main/docs/guides/operations.md#overload
+// [overload]: https://github.com/raftlock/raftlock/blob/main/docs/guides/scale.md#overload
 // [policy]: https://github.com/raftlock/raftlock/blob/main/docs/guides/security.md#permissions
 // [recovery]: https://github.com/raftlock/raftlock/blob/main/docs/guides/disasters.md#recover-from-a-lost-quorum
 // [test for them in that order]: https://github.com/raftlock/raftlock/blob/main/docs/reference/errors.md#do-and-hold

@@ -1,6 +1,8 @@
 package http_test
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -71,6 +73,37 @@ func TestPythonKeepsItsConnections(t *testing.T) {
 	if connection("") == kept {
 		t.Error("a connection that the member refuses is still in use")
 	}
+}
+
+// refusedWhileBusy takes a free lock in each pause of a refused one, as the other threads of a process would.
+const refusedWhileBusy = `
+import sys, raftlock
+locks = raftlock.Client(sys.argv[1:])
+
+def take(_=0):
+    raftlock._pause = lambda _: None
+    with locks.lock("a"):
+        raftlock._pause = take
+
+take()
+try:
+    with locks.lock("forbidden", wait=0):
+        pass
+except raftlock.LockError as error:
+    print(error.status, error)`
+
+func TestBusyPythonReportsARefusal(t *testing.T) {
+	t.Parallel()
+	s := newStage(t, drivers["python"], raftlock.Limits{})
+	s.intercept.Store(new(func(w http.ResponseWriter, r *http.Request, api http.Handler) {
+		body, _ := io.ReadAll(r.Body) // the API refuses a part of it
+		if r.Body = io.NopCloser(bytes.NewReader(body)); bytes.Contains(body, []byte("forbidden")) {
+			http.Error(w, `{"detail": "not for you"}`, http.StatusForbidden)
+			return
+		}
+		api.ServeHTTP(w, r)
+	}))
+	s.run([]string{"python3", "-uBc", refusedWhileBusy}).says("403 not for you")
 }
 
 // afterADrop fills the pool with four connections, and then holds a lock until a renewal has succeeded.

@@ -402,13 +402,13 @@ class Client:
         """Ask until a member answers. Return that, and the end of its validity."""
         key, index, why = str(uuid.uuid4()), self._member, "no time was left"
         bad_tls: set[int] = set()
-        pid = os.getpid()
+        pid, reuse = os.getpid(), True
         patience, failures = SILENT if len(self._members) > 1 else ATTEMPT, 0
         while (sent := _now()) < until and not cancelled():
             _stay_in(pid)
             member, limit = self._members[index], min(timeout, ATTEMPT, until - sent)
             try:
-                attempt = _Attempt(member, limit, patience, until, cancelled)
+                attempt = _Attempt(member, limit, patience, until, cancelled, reuse)
                 status, answer = attempt.post(verb, body, key)
             except _StillWaiting:
                 _close_idle()  # its connection may be dead, and then so are the others
@@ -432,6 +432,7 @@ class Client:
                     if status != 200:
                         raise LockError(why, status)
                     return answer, sent + answer.get("valid_for_ms", 0) / 1000
+            reuse = False  # other threads refill the pool, so a retry must not use it
             index, failures = (index + step) % len(self._members), (failures + 1) * step
             _pause(failures + len(_waiters) / 50 if step and verb == "acquire" else 0)
             if "wait" in body:  # a waiter that has lost its place must not start anew
@@ -557,13 +558,14 @@ class _Attempt(io.RawIOBase):
         patience: float,
         until: float,
         cancelled: Callable[[], bool],
+        reuse: bool,
     ) -> None:
         """patience is for a sign of life, and until is the end of a wait."""
         super().__init__()
         self._member, self._until, self._cancelled = member, until, cancelled
         self._patience, self._due = patience, _now() + timeout
         limit = min(timeout, _stretch(patience))
-        self._conn, self._route = member.connection(limit, reuse=True)
+        self._conn, self._route = member.connection(limit, reuse)
         self._reused, self._pid = self._conn.sock is not None, os.getpid()
         # With TLS, the handshake is a sign of life.
         self._alive = patience >= timeout or isinstance(self._conn, HTTPSConnection)

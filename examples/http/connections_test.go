@@ -174,6 +174,35 @@ with locks.lock("a", ttl=9) as held:
     os.waitpid(-1, 0)
 print("parent:", waiter.get())`
 
+// whileConnecting forks between a greenlet's connection and its request.
+const whileConnecting = `
+from gevent import monkey; monkey.patch_all()
+import gevent, gevent.event, os, sys
+from http.client import HTTPConnection
+from raftlock import Client, LockError
+connected, forked, requests = gevent.event.Event(), gevent.event.Event(), []
+connect, send = HTTPConnection.connect, HTTPConnection.request
+HTTPConnection.connect = lambda conn: (connect(conn), connected.set(), forked.wait())
+HTTPConnection.request = lambda *args: (requests.append(args[1:3]), send(*args))
+
+def take():
+    try:
+        with Client(sys.argv[1:]).lock("b"):
+            return "granted"
+    except LockError as error:
+        return error
+
+taker = gevent.spawn(take)
+connected.wait()
+if os.fork() == 0:
+    forked.set()
+    taker.join()
+    print("child:", requests)
+    os._exit(0)
+os.waitpid(-1, 0)
+forked.set()
+print("parent:", taker.get())`
+
 func TestForkedChildUnderGeventMakesNoRequestOfItsParent(t *testing.T) {
 	t.Parallel()
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
@@ -183,6 +212,10 @@ func TestForkedChildUnderGeventMakesNoRequestOfItsParent(t *testing.T) {
 		s := newStage(t, []string{python}, raftlock.Limits{})
 		c := s.run([]string{python, "-uBc", underGevent})
 		c.says("child: [] the request belongs to the parent process")
+		c.says("parent: granted")
+
+		c = s.run([]string{python, "-uBc", whileConnecting})
+		c.says("child: []")
 		c.says("parent: granted")
 
 		c = s.run([]string{python, "-uBc", "from gevent import monkey; monkey.patch_all(thread=False)" + oneByOne})

@@ -583,6 +583,7 @@ class _Attempt(io.RawIOBase):
             if not self._reused:
                 conn.connect()
                 conn.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            _stay_in(self._pid)  # or the parent would get a second answer
             # If the member has refused the certificate, only the read says so.
             with suppress(ConnectionError, ssl.SSLEOFError):
                 path = f"{self._member.url.path}/v1/{verb}"

@@ -5,9 +5,10 @@
 // `from raftlock import Client`, and `locks = Client(["http://127.0.0.1:7301"])`. locks.lock
 // waits up to 60 s, and then raises LockError.
 //
-// Both clients keep a connection for 5 s after a request, so a busy process makes few TLS handshakes. Python
-// keeps up to 32, for all its threads and clients, and closes them after any failure and in a forked child. If a
-// firewall drops one in silence, a renewal loses a fifth of the TTL, and an acquire loses 5 s. No lock is lost.
+// Both clients reuse a connection within 5 s of its last request, so a busy process makes few TLS handshakes. Python
+// keeps up to 32, for all its threads and clients. It closes old ones at its next request, and all after any failure
+// and in a forked child. If a firewall drops one in silence, a renewal loses a fifth of the TTL, and an acquire loses
+// 5 s. No lock is lost.
 //
 // Each waiter has a connection, and in Python a thread. It repeats its request every 5 s, in case that
 // connection is dead, and keeps its place. If a process has more than ten waiters, only about ten of them

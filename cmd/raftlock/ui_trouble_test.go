@@ -284,7 +284,7 @@ func TestLongScreenshots(t *testing.T) {
 		b.emulate(width, height, scheme)
 		b.screenshot(filepath.Join(*screenshots, name+".png"))
 	}
-	shoot("page-trouble", 1200, 1240, "dark")
+	shoot("page-trouble", 1200, 1100, "dark")
 	shoot("page-phone", 390, 1260, "light")
 	b.click("#jobs summary")
 	shoot("trouble-light", 1200, 1900, "light")

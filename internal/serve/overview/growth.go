@@ -44,7 +44,7 @@ func (h *History) hasGrown(info *client.LockInfo, longestWait time.Duration) boo
 // starves reports whether later callers with a higher priority are ahead of a waiter that has waited far
 // longer than is usual for its lock. In a long queue that moves, all wait long, even if some are urgent.
 func (h *History) starves(info *client.LockInfo, now time.Time) bool {
-	limit := max(longWait, 3*usualWait(h.contention[info.LockID]))
+	limit := longWait + 3*usualWait(h.contention[info.LockID])
 	var latest *client.WaiterInfo // of those ahead
 	for _, w := range info.WaitersInfo {
 		switch {

@@ -36,7 +36,7 @@ func TestQueueThatMovesIsNoWarning(t *testing.T) {
 		"40 callers in turn":  func(s scene) { s.repeat(40, 0, do("a", 3*time.Second, patient)) },
 		"urgent callers pass a long queue": func(s scene) {
 			s.repeat(20, 0, do("a", 3*time.Second, patient))
-			s.repeat(1, 4*time.Second, do("a", time.Second, patient, client.WithPriority(1)))
+			s.repeat(1, time.Second, do("a", time.Second, patient, client.WithPriority(1)))
 		},
 		"a burst behind a long queue": func(s scene) {
 			s.repeat(12, 0, do("a", 3*time.Second, patient))

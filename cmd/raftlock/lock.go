@@ -35,9 +35,10 @@ if COMMAND and all its other processes exit by themselves.
 raftlock lock connects through HTTPS_PROXY if it is set. To connect directly, list the
 members in NO_PROXY.
 
-These signals are forwarded to COMMAND alone: TERM, HUP, USR1, USR2, ALRM, and the
-real-time signals 35 to 64. Those of a terminal go to its whole process group: INT, QUIT,
-TSTP, CONT, WINCH, and the HUP of a hangup.
+Each process gets a signal as it would without raftlock: one for raftlock alone reaches only
+COMMAND, and one for raftlock's process group also reaches COMMAND's children. That holds for
+TERM, INT, HUP, QUIT, USR1, USR2, ALRM, and the real-time signals 35 to 64. TSTP, CONT and
+WINCH always go to COMMAND's whole process group.
 
 If COMMAND ends after TERM, HUP, INT or QUIT, its remaining processes are told to stop.
 raftlock keeps the lock until they have, and prints what it waits for. It kills them only

@@ -16,7 +16,7 @@ const farBehind = 1000 // log entries
 var problemAdvice = map[verdict.Kind]string{
 	verdict.SecondCluster: "Stop all instances of the cluster whose tokens are lower. This ends when only one cluster is left.",
 	verdict.NoLeader:      "An election takes a few seconds. If this lasts, start the missing voters or repair the network. It ends when a leader answers.",
-	verdict.Silent:        "Check its process, its log and the network, and restart it if it has died. This ends when it answers again, or is removed. Unless the members are fixed, a free instance replaces it.",
+	verdict.Silent:        "Check its process, its log and the network, and restart it if it has died. This ends when it answers again, or is removed. Unless the members are fixed, a free instance replaces it, but only while the cluster has a quorum.",
 	verdict.CannotServe:   "Its log and its readiness probe say more. This ends when it serves again.",
 	verdict.CatchingUp:    "Stop no voter until it has its vote. If that takes long, check its disk and network.",
 	verdict.Changing:      "Stop no voter now, and check the instance that it names. This ends when the change is complete.",

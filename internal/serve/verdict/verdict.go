@@ -151,7 +151,7 @@ func (v *Verdict) judgeLeader(a *account) {
 		v.Unknown = fmt.Sprintf("%s hears the leader %s, but lists no voters: give a voter's address", a.label, a.named)
 	case a.leader != "":
 	case len(a.members) > 1 && !others && a.named == "":
-		v.add(Problem{Kind: NoLeader, Member: a.self, Grave: true}, "%s reaches no other member. It is cut off, or the others are down. Ask another member.", a.self)
+		v.add(Problem{Kind: NoLeader, Member: a.self, Grave: true}, "%s reaches no other member. It is cut off, or the others are down. Ask another member, or restart them if they have died.", a.self)
 	default:
 		v.add(Problem{Kind: NoLeader, Member: a.self}, "%s has no answer from a leader; its state: %s", a.label, a.health.Message)
 	}

@@ -12,8 +12,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/arbiter/arbitertest"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/cmd/raftlock/internal/poll"
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/statustext"
@@ -24,10 +26,17 @@ import (
 
 func awaitClusterStatus(t *testing.T, code int, words string, args ...string) {
 	t.Helper()
-	eventually(t, "a status with "+words, func() bool {
-		var out strings.Builder
-		return run(t.Context(), append([]string{"status", "--cluster"}, args...), &out, &out) == code && strings.Contains(out.String(), words)
-	})
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	var out strings.Builder
+	var got int
+	if err := poll.Until(ctx, func() bool {
+		out.Reset()
+		got = run(t.Context(), append([]string{"status", "--cluster"}, args...), &out, &out)
+		return got == code && strings.Contains(out.String(), words)
+	}); err != nil {
+		t.Fatalf("not within %v: exit code %d and a status with %q; the last one had code %d:\n%s", patience, code, words, got, &out)
+	}
 }
 
 func TestClusterStatusFromAnyOneInstance(t *testing.T) {
@@ -68,6 +77,15 @@ func TestClusterStatusFromAnyOneInstance(t *testing.T) {
 	awaitClusterStatus(t, 1, "PROBLEM: split brain: the addresses in Join belong to two clusters", with, "--endpoints", open(other, first, other).PeerAddr())
 }
 
+// onePrimary is an arbiter that is known never to fail over. With one that cannot tell, an instance that stalls for
+// half the grace period must assume a failover. If its mandate ends meanwhile, it waits for a takeover.
+type onePrimary struct{ arbitertest.Memory }
+
+func (s *onePrimary) LoadFromPrimary(ctx context.Context) ([]byte, string, arbiter.Primary, error) {
+	record, version, err := s.Load(ctx)
+	return record, version, arbiter.Primary{ID: "memory"}, err
+}
+
 // openWithArbiter starts instances that bootstrap by themselves. It returns the flags that reach them.
 func openWithArbiter(t *testing.T, count int) (flags []string, members []*embed.Member) {
 	file, text := newSecretFile(t)
@@ -75,7 +93,7 @@ func openWithArbiter(t *testing.T, count int) (flags []string, members []*embed.
 	for range count {
 		join = append(join, testport.Reserve(t))
 	}
-	store := &arbitertest.Memory{}
+	store := &onePrimary{}
 	for _, addr := range join {
 		m, err := embed.Open(embed.Config{Join: join, ListenPeer: addr, Secret: text, DataDir: t.TempDir(), LeaveTimeout: 1,
 			Ephemeral: true, Arbiter: store, ArbiterGrace: 10 * time.Second})

@@ -46,6 +46,7 @@ type Cluster struct {
 	members memberList
 	servers *serverSet // nil unless WithGRPC
 	rest    *loop.Rest // nil outside of a bubble
+	arbiter *Arbiter   // nil unless UseArbiter
 	leases  callctx.Leases
 
 	keepsWindow atomic.Bool // see beforeFault
@@ -90,6 +91,8 @@ type member struct {
 	// busy holds a token during a start or a crash. A start may wait for the other members, and
 	// in a bubble no time passes while somebody waits for a mutex.
 	busy chan struct{}
+	// instanceDisk has the state of its last instance. It is nil without Join, and guarded by busy.
+	instanceDisk *instanceDisk
 
 	mu struct {
 		sync.Mutex

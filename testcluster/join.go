@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/arbiter"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/chans"
 	"github.com/raftlock/raftlock/internal/base/clock"
@@ -20,6 +21,11 @@ import (
 // So one test serves both modes. The voters stay the same: changes of roles need a Deployment.
 
 func (c hooks) UseJoin() { c.members.join, c.rest = true, nil }
+
+func (c hooks) UseArbiter() {
+	c.UseJoin()
+	c.arbiter = &Arbiter{dice: dice(c.seed, "arbiter", "")}
+}
 
 func (c hooks) JoinClient(i int) client.Client {
 	m := c.members.list()[i]
@@ -68,6 +74,12 @@ func (c *Cluster) startNonVoter() *instance.Instance {
 func (c *Cluster) clientOf(in *instance.Instance) client.Client {
 	c.watch.partial.Store(true) // its calls are not recorded
 	c.wait("ready instance", func() bool { return chans.IsClosed(in.Ready()) })
+	if c.arbiter != nil { // the cluster was formed without it, so the record begins as off
+		c.wait("arbiter in use", func() bool {
+			a := in.Metrics(context.Background()).Instance.Arbiter
+			return !a.Off && (a.MandateLeft > 0 || in.Node() == nil)
+		})
+	}
 	time.Sleep(40 * c.tick) // a voter is ready before the leader's first view
 	return in.Client()
 }
@@ -78,7 +90,12 @@ func (c *Cluster) open(m *member, cfg raftlock.Config) (*raftlock.Node, error) {
 		return raftlock.Open(cfg)
 	}
 	disk := cfg.Storage.(*faultyDisk)
-	in, err := c.openInstance(cfg, m.addr, &instanceDisk{Disk: clusterhooks.Disk{Log: disk.MemoryStorage}, faults: disk.faults, process: disk.process})
+	own := &instanceDisk{Disk: clusterhooks.Disk{Log: disk.MemoryStorage}, faults: disk.faults, process: disk.process}
+	if m.instanceDisk != nil {
+		own.State = m.instanceDisk.State
+	}
+	m.instanceDisk = own
+	in, err := c.openInstance(cfg, m.addr, own)
 	if err != nil {
 		return nil, err
 	}
@@ -91,8 +108,13 @@ func (c *Cluster) open(m *member, cfg raftlock.Config) (*raftlock.Node, error) {
 func (c *Cluster) openInstance(cfg raftlock.Config, addr string, disk *instanceDisk) (*instance.Instance, error) {
 	transport, voters := cfg.Transport, slices.Collect(maps.Values(c.present()))
 	cfg.Transport, cfg.Storage, cfg.InitialCluster = nil, nil, nil
+	var store arbiter.Store
+	if c.arbiter != nil {
+		store = arbiterLink{c.arbiter, &Instance{process: &disk.process}}
+	}
 	return instance.Open(instance.Config{
-		Node: cfg, Address: addr, Voters: len(voters), Grace: 24 * time.Hour, Disk: disk, Transport: transport,
+		Node: cfg, Address: addr, Voters: len(voters), Disk: disk, Transport: transport, Arbiter: store,
+		Grace: 24 * time.Hour, ArbiterGrace: 24 * time.Hour, // so nobody is replaced, and nobody takes over
 		Resolve: func(context.Context) ([]string, error) { return slices.Clone(voters), nil },
 	})
 }

@@ -50,7 +50,7 @@ func TestAcquireAnswers(t *testing.T) {
 			t.Errorf("tokens %d, %d, %d of one grant", lock.Version, again.Version, longer.Version)
 		}
 		named := take(t, cl, &client.AcquireRequest{LockID: "b", ClientID: "me", RequestID: "r", TTL: time.Second})
-		same := take(t, cl, &client.AcquireRequest{LockID: "b", ClientID: "me", RequestID: "r", TTL: time.Minute, Attempt: 2})
+		same := take(t, cl, &client.AcquireRequest{LockID: "b", ClientID: "me", RequestID: "r", TTL: usualTTL, Attempt: 2})
 		if same.Version != named.Version {
 			t.Errorf("a repeated call got tokens %d and %d", named.Version, same.Version)
 		}
@@ -350,7 +350,7 @@ func TestUnknownOutcomeIsSaid(t *testing.T) {
 		}
 		answers := make(chan answer, 1)
 		go func() {
-			res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: longTTL})
+			res, err := cl.Acquire(t.Context(), &client.AcquireRequest{LockID: "a", ClientID: "me", TTL: usualTTL})
 			answers <- answer{res, err}
 		}()
 		synctest.Wait()

@@ -44,7 +44,7 @@ func noWork(context.Context, int64) error { return nil }
 func timeOfDo(t *testing.T, cl client.RaftLockClient, lock string, opts ...client.HoldOption) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	if err := client.Do(t.Context(), cl, lock, noWork, append(opts, client.WithTTL(longTTL))...); err != nil {
+	if err := client.Do(t.Context(), cl, lock, noWork, append([]client.HoldOption{client.WithTTL(longTTL)}, opts...)...); err != nil {
 		t.Error(err)
 	}
 	return time.Since(begun)
@@ -216,7 +216,7 @@ func TestReleaseWaitsAtMostTenMillisecondsForAnEntry(t *testing.T) {
 				return leader.Metrics(t.Context()).Locks
 			}
 			time.Sleep(time.Second + 3*time.Millisecond)
-			timeOfDo(t, cl, "a")
+			timeOfDo(t, cl, "a", client.WithTTL(usualTTL))
 			if streams(t) && locks().Held != 1 {
 				t.Error("the release has not waited for another entry")
 			}
@@ -262,7 +262,7 @@ func TestReleaseOutlivesTheLeaderThatOrderedIt(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, p := range places(t) {
-				endsWithLeader := p.name == joinLeader || p.name == "remote, leader" || p.name == "leader" && name == "partition"
+				endsWithLeader := p.is(joinLeader, arbiterLeader, "remote, leader") || p.name == "leader" && name == "partition"
 				if endsWithLeader {
 					continue
 				}

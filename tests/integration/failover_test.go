@@ -93,8 +93,7 @@ func TestNoLeader(t *testing.T) {
 // It keeps no call, because its caller may find another instance that serves. The client keeps trying for as
 // long as at a member, unless it has a policy of its own.
 func TestInstanceWithoutAVoteRefusesRemoteCallsInAnOutage(t *testing.T) {
-	all := allPlaces(t)
-	runAt(t, all[len(all)-1], func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
+	runAt(t, placesNamed(t, balanced)[0], func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		leaderlessFor(c, 10*time.Second)
 		impatient := client.DefaultRetryPolicy()
 		impatient.MaxRetries = 1

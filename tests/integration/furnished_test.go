@@ -99,6 +99,9 @@ func TestHandOverAfterALongWaitNeedsNoRead(t *testing.T) {
 			return took
 		}
 		short := handOver(50 * time.Millisecond)
+		if isAt(t, balanced) {
+			short += 2 * hop // the instance that forwards cannot tell that its caller will renew, so it reads once
+		}
 		within(t, "the hand-over", handOver(17*time.Second), 0, short+hop) // between two renewals of the first holder
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
-	"hash/crc32"
 	"math/big"
 	"net"
 	"slices"
@@ -34,6 +33,8 @@ const (
 	election = clustertest.Election
 	late     = clustertest.Late
 	longTTL  = clustertest.LongTTL
+	// usualTTL is the default. With an arbiter, a longer one waits for a write of its record.
+	usualTTL = 30 * time.Second
 )
 
 type outcome = clustertest.Outcome
@@ -78,36 +79,40 @@ type place struct {
 	dial func(t *testing.T, c *testcluster.Cluster, leader, follower int) client.Client
 }
 
-// The names of the places with Join.
+// The names of the places with Join. The last three have an arbiter, too.
 const (
-	joinLeader   = "Join, leader"
-	joinFollower = "Join, follower"
-	joinNonVoter = "Join, no vote"
-	balanced     = "behind a balancer"
+	joinLeader      = "Join, leader"
+	joinFollower    = "Join, follower"
+	joinNonVoter    = "Join, no vote"
+	balanced        = "behind a balancer"
+	arbiterLeader   = "arbiter, leader"
+	arbiterFollower = "arbiter, follower"
+	arbiterNonVoter = "arbiter, no vote"
 )
 
-func (p place) joins() bool { return p.votes() || p.name == joinNonVoter || p.name == balanced }
+func (p place) is(names ...string) bool { return slices.Contains(names, p.name) }
+
+func (p place) joins() bool { return p.votes() || p.is(joinNonVoter, arbiterNonVoter, balanced) }
 
 // votes reports whether the client is that of a voter with Join. It shares that member's faults:
 // it ends with a crash, and a partition cuts it off, too.
-func (p place) votes() bool { return p.name == joinLeader || p.name == joinFollower }
+func (p place) votes() bool { return p.is(joinLeader, joinFollower, arbiterLeader, arbiterFollower) }
 
-// places are the places that a test tries: all in a long run. What a client goes
-// through at the others, it goes through at one of these too. In a usual run, the test's name
-// chooses one role with Join, or the balancer in front of one. So each of those gets a quarter of the tests.
+// places are the places that each test tries: all in a long run. What a client goes through at the
+// others, it goes through at one of these too. A place with Join costs ten times as much as another,
+// so a default run has only the commonest one.
 func places(t *testing.T) []place {
-	all := allPlaces(t)
-	leader, follower, remoteFollower, overTLS := all[0], all[1], all[4], all[5]
-	join := all[6+crc32.ChecksumIEEE([]byte(t.Name()))%4]
-	usual := []place{leader, follower, remoteFollower, overTLS, join}
-	return testsize.Pick(testsize.Raced([]place{follower, overTLS, join}, usual), all)
+	raced := []string{"follower", "remote over TLS", arbiterFollower}
+	usual := append([]string{"leader", "remote, follower, unary"}, raced...)
+	full := append([]string{joinLeader, joinFollower, joinNonVoter, balanced}, usual...)
+	return testsize.Pick(placesNamed(t, testsize.Raced(raced, testsize.Less(usual, full))...), allPlaces(t))
 }
 
 // allPlaces are all the places that a client can have: every behaviour is the same
 // there. At the follower the members send every heartbeat, so each test does that once.
 func allPlaces(t *testing.T) []place {
 	server, trust := mutualTLS(t)
-	join := []testcluster.Option{clustertest.WithJoin()}
+	join, arbiter := []testcluster.Option{clustertest.WithJoin()}, []testcluster.Option{clustertest.WithArbiter()}
 	return []place{
 		{"leader", nil, 1, func(_ *testing.T, c *testcluster.Cluster, leader, _ int) client.Client { return c.ClientOn(leader) }},
 		{"follower", []testcluster.Option{everyBeat()}, 1, func(_ *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
@@ -125,20 +130,29 @@ func allPlaces(t *testing.T) []place {
 		{"remote over TLS", []testcluster.Option{clustertest.WithTLS(server)}, 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
 			return streaming(t, remote(t, c, trust, 0, 1, 2))
 		}},
-		{joinLeader, join, 3, func(t *testing.T, c *testcluster.Cluster, leader, _ int) client.Client {
-			return streaming(t, clusterhooks.Of(c).JoinClient(leader))
-		}},
-		{joinFollower, join, 3, func(t *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
-			return streaming(t, clusterhooks.Of(c).JoinClient(follower))
-		}},
-		{joinNonVoter, join, 3, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
-			return streaming(t, clusterhooks.Of(c).NonVoterClient())
-		}},
+		{joinLeader, join, 3, atLeader},
+		{joinFollower, join, 3, atFollower},
+		{joinNonVoter, join, 3, atNonVoter},
+		{arbiterLeader, arbiter, 3, atLeader},
+		{arbiterFollower, arbiter, 3, atFollower},
+		{arbiterNonVoter, arbiter, 3, atNonVoter},
 		{balanced, slices.Concat(join, grpcOnly()), 1, func(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
 			hooks := clusterhooks.Of(c) // the longest way: through an instance that forwards each call
 			return streaming(t, clustertest.NewBalancer(hooks.Connect, hooks.ServeNonVoter()).Dial(t, c.ClientConfig()))
 		}},
 	}
+}
+
+func atLeader(t *testing.T, c *testcluster.Cluster, leader, _ int) client.Client {
+	return streaming(t, clusterhooks.Of(c).JoinClient(leader))
+}
+
+func atFollower(t *testing.T, c *testcluster.Cluster, _, follower int) client.Client {
+	return streaming(t, clusterhooks.Of(c).JoinClient(follower))
+}
+
+func atNonVoter(t *testing.T, c *testcluster.Cluster, _, _ int) client.Client {
+	return streaming(t, clusterhooks.Of(c).NonVoterClient())
 }
 
 func grpcOnly() []testcluster.Option { return []testcluster.Option{testcluster.WithGRPC()} }
@@ -212,18 +226,18 @@ func idling(all []place) (some []place) {
 	return some
 }
 
-// lastingPlaces are the places whose client outlives the crash of any member. For a voter
-// with Join, which does not, a usual run takes the instance without a vote.
+// lastingPlaces are the places whose client outlives the crash of any member. The
+// instance without a vote stands in for the voter with an arbiter, which does not.
 func lastingPlaces(t *testing.T) []place {
 	some := slices.DeleteFunc(places(t), place.votes)
-	if !slices.ContainsFunc(some, place.joins) {
-		some = append(some, placesNamed(t, joinNonVoter)...)
+	if !slices.ContainsFunc(some, func(p place) bool { return p.is(arbiterNonVoter) }) {
+		some = append(some, placesNamed(t, arbiterNonVoter)...)
 	}
 	return some
 }
 
 func placesNamed(t *testing.T, names ...string) []place {
-	return slices.DeleteFunc(allPlaces(t), func(p place) bool { return !slices.Contains(names, p.name) })
+	return slices.DeleteFunc(allPlaces(t), func(p place) bool { return !p.is(names...) })
 }
 
 // runAt runs a test with a client at a place.

@@ -437,7 +437,7 @@ func TestOverloadSparesHolders(t *testing.T) {
 		if strings.HasPrefix(p.name, "remote") && p.name != "remote, leader" {
 			continue // calls on their way to a leader that was just heard of are at two members, each with a load of its own
 		}
-		if p.name == joinFollower {
+		if p.is(joinFollower, arbiterFollower) {
 			continue // the partition keeps its calls from the leader
 		}
 		runAt(t, p, overload, testcluster.WithLimits(raftlock.Limits{Pending: pending}))

@@ -244,7 +244,7 @@ func TestEmbeddedClientIgnoresMetadata(t *testing.T) {
 		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			distant(c)
 			timeOfHold(t, cl, "warm-up")
-			plain := timeOfDo(t, cl, "a")
+			plain := timeOfDo(t, cl, "a", client.WithTTL(usualTTL))
 			for _, header := range [][]string{
 				{"authorization", "Bearer of an end user"}, {"x-city", "Zürich"}, {"connection", "keep-alive"},
 				{"raftlock-cluster", "another"}, {"traceparent", "Zürich"},

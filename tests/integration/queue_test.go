@@ -367,7 +367,7 @@ func TestEndOfAGrantThatWaited(t *testing.T) {
 	for _, fall := range []bool{false, true} {
 		eachPlaceIdling(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			how := downfalls[0]
-			if isAt(t, joinLeader) {
+			if isAt(t, joinLeader) || isAt(t, arbiterLeader) {
 				how = downfalls[1] // a crash would end the caller, too
 			}
 			first := hold(t, cl, "a", "first")

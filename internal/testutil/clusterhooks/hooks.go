@@ -30,6 +30,8 @@ type Settings interface {
 	// UseJoin runs each member inside an instance, as embed.Config.Join does. The test must
 	// not change the members, or take their disks.
 	UseJoin()
+	// UseArbiter is UseJoin for instances that share an arbiter. Its grace period is a day, so none takes over.
+	UseArbiter()
 }
 
 // Hooks are the controls of one cluster.

@@ -50,6 +50,11 @@ func WithJoin() testcluster.Option {
 	return func(c *testcluster.Cluster) { clusterhooks.Of(c).UseJoin() }
 }
 
+// WithArbiter is WithJoin for instances that share an arbiter.
+func WithArbiter() testcluster.Option {
+	return func(c *testcluster.Cluster) { clusterhooks.Of(c).UseArbiter() }
+}
+
 // WithTick gives the members another TickInterval.
 func WithTick(d time.Duration) testcluster.Option {
 	return func(c *testcluster.Cluster) { clusterhooks.Of(c).SetTick(d) }

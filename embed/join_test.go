@@ -45,6 +45,7 @@ func joining(s *site, text string) func(*embed.Config) {
 }
 
 func TestJoinServesProgramsAtItsOnePort(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	s, text := newSite(t, names(3)...), secret.New()
 	s.adjust = func(cfg *embed.Config) {
@@ -263,6 +264,7 @@ func TestVoterThatGotASecretTooEarlyBlamesTLS(t *testing.T) {
 }
 
 func TestRemoteClientOutlastsItsOnlyEndpoint(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	s, text := newSite(t, names(3)...), secret.New()
 	s.adjust = joining(s, text)

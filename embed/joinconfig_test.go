@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/fence"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestJoinRefusesBadSettings(t *testing.T) {
@@ -50,6 +51,7 @@ func TestFormerInstanceFormsNoClusterWithoutJoin(t *testing.T) {
 }
 
 func TestJoinNeedsACertificateForItsAddress(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	s, ca := newSite(t, names(3)...), certtest.NewCA(t, "ca")
 	s.adjust = func(cfg *embed.Config) {

@@ -17,6 +17,7 @@ import (
 )
 
 func TestLoginNamesTheCallerForThePolicy(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "policy.json")
 	wantError(t, "write", os.WriteFile(file, []byte(`{"ada": {"lock": ["b*"], "look": ["b*"]}}`), 0o600), nil)

@@ -14,6 +14,7 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // The same call serves first start and restart, and what was granted stands.
@@ -358,6 +359,7 @@ func claim(m *embed.Member, req *client.AcquireRequest) <-chan granted {
 // A snapshot that turns out damaged when a peer needs it is taken anew, by a
 // leader that is otherwise idle.
 func TestDamagedSnapshotIsReplaced(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for name, damage := range map[string]func(file []byte) []byte{
 		"a flipped bit": func(file []byte) []byte { file[len(file)/2] ^= 1; return file },

@@ -12,9 +12,11 @@ import (
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestAtALimitTheNewestCallsAreRefused(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for words, limits := range map[string]raftlock.Limits{
 		"the limit is 512 waiters (Limits.Waiters":     {},

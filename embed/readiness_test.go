@@ -9,6 +9,7 @@ import (
 
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func askProbe(handler http.Handler) *httptest.ResponseRecorder {
@@ -42,6 +43,7 @@ func newProbedSite(t *testing.T) *site {
 }
 
 func TestReadinessOutlastsTheQuorum(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for mode, s := range map[string]*site{"join": newProbedSite(t), "fixed": newSite(t, names(3)...)} {
 		m := s.open("n1")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // copyDisks copies the directories of stopped members. rollBack puts the copies in their place.
@@ -34,6 +35,7 @@ func joiningSite(t *testing.T) *site {
 }
 
 func TestRolledBackDiskEndsTheMemberWithItsCure(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	s := joiningSite(t)
 	members := s.start(names(3)...)

@@ -72,6 +72,9 @@ func TestExploreSpread(t *testing.T) {
 	balance, items := placements["balance"], sixty[:10]
 	for name, opts := range map[string][]Option{"balance": {balance}, "sticky": {sticky}, "mixed": {balance, sticky}} {
 		t.Run(name, func(t *testing.T) {
+			if name != "mixed" {
+				testsize.FullOnly(t)
+			}
 			testcluster.Explore(t, func(t *testing.T, s *testcluster.Scenario) {
 				l := &ledger{t: t, latest: map[string]entry{}, steps: map[string]int{}}
 				s.OnRecovered(func() {

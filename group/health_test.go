@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/internal/grouprecord"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 var errBroken = errors.New("no database")
@@ -159,6 +160,7 @@ func TestFullMetadataLeavesRoomToAnnounceFailures(t *testing.T) {
 }
 
 func TestItemThatFailsEverywhereBacksOffAndDisturbsNoOther(t *testing.T) {
+	testsize.FullOnly(t)
 	eachPlacement(t, func(f *fixture, placement Option) {
 		var attempts atomic.Int64
 		var worksAt atomic.Value

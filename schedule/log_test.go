@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/internal/testutil/wrappers"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -38,6 +39,7 @@ func TestOnlyACancellationEndsAJobInSilence(t *testing.T) {
 }
 
 func TestOneOutageGivesAFewLinesAMinute(t *testing.T) {
+	testsize.FullOnly(t)
 	inCluster(t, func(f *fixture) {
 		locks, log := f.loggedClient()
 		for n := range 30 {

@@ -43,6 +43,7 @@ func (s spy) Release(ctx context.Context, req *client.ReleaseRequest) (*client.R
 
 // A run has eight writes: claim, release the old record, lock, start, release the claim, success, release the start, unlock.
 func TestCrashAtEachWrite(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	const registration, success = 3, 6
 	for write := int32(1); write <= 8; write++ {
@@ -115,6 +116,7 @@ func TestLateWriterKeepsANewerRecord(t *testing.T) {
 var shortTTLs = testcluster.WithLimits(raftlock.Limits{MaxTTL: 10 * time.Minute})
 
 func TestRecordOfAnotherIdentityIsCopied(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	inCluster(t, func(f *fixture) {
 		for _, identity := range []string{"a", "b"} {
@@ -153,6 +155,7 @@ func catchesUpAfter(t *testing.T, expression string, due time.Duration) {
 }
 
 func TestMonthlyJob(t *testing.T) {
+	testsize.FullOnly(t)
 	catchesUpAfter(t, "@monthly", 31*day)
 }
 

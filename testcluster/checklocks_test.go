@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -54,6 +55,7 @@ var wrongOrders = map[string]nestFunc{
 }
 
 func TestCheckLocksFindsOppositeOrders(t *testing.T) {
+	testsize.FullOnly(t)
 	for name := range wrongOrders {
 		out, _ := exploreInChild(t, name, "default")
 		taken := ` \(taken at checklocks_test.go:\d+\)`

@@ -110,6 +110,7 @@ func skipUnderRace(t *testing.T) {
 }
 
 func TestExploreFindsPlantedBugs(t *testing.T) {
+	testsize.FullOnly(t)
 	skipUnderRace(t)
 	for name := range plantedServices {
 		t.Run(name, func(t *testing.T) {
@@ -123,6 +124,7 @@ func TestExploreFindsPlantedBugs(t *testing.T) {
 }
 
 func TestExplorePassesCorrectedServices(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, service := range plantedServices {
 		if testsize.Raced(name == "no_token" || name == "job_not_idempotent", true) {
 			t.Run(name, exploring(service.scenario(false), testcluster.WithSeeds(1, 1)))
@@ -133,6 +135,7 @@ func TestExplorePassesCorrectedServices(t *testing.T) {
 var repeatCommand = regexp.MustCompile(`go test github.com/raftlock/raftlock/testcluster -run '(.*seed=(\d+)\$)'`)
 
 func TestExploreExplainsAFailure(t *testing.T) {
+	testsize.FullOnly(t)
 	skipUnderRace(t)
 	dir := t.TempDir()
 	out, _ := exploreInChild(t, "no_token", "reduce", "-test.artifacts", "-test.outputdir="+dir)
@@ -283,6 +286,7 @@ var misuses = map[string]struct {
 }
 
 func TestExploreReportsMisuse(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, misuse := range misuses {
 		t.Run(name, func(t *testing.T) {
 			out, failed := exploreInChild(t, name, "default")

@@ -7,10 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 func TestAddressesAreOfTCP(t *testing.T) {
+	testsize.FullOnly(t)
 	wantTCP := func(t *testing.T, addr any, want string) {
 		if tcp, ok := addr.(*net.TCPAddr); !ok || tcp.String() != want {
 			t.Errorf("got %T %v, want the TCP address %s", addr, addr, want)

@@ -11,6 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -94,6 +95,7 @@ func grpcScenario(bug bool) func(*testing.T, *testcluster.Scenario) {
 }
 
 func TestGRPCHandlersHaveStepsAndFaults(t *testing.T) {
+	testsize.FullOnly(t)
 	skipUnderRace(t)
 	testcluster.Explore(t, grpcScenario(false), testcluster.WithSeeds(1, 1))
 	out, _ := exploreInChild(t, "grpc_bug", "default")

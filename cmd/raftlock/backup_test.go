@@ -7,9 +7,11 @@ import (
 
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestStaleBackupKeepsAnExistingFile(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	secretFile, text := newSecretFile(t)
 	addrs := []string{testport.Reserve(t), testport.Reserve(t)}

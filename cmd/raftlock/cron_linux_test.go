@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // cron runs the job "report" each second. Its command adds its due time to file, and then runs script.
@@ -104,6 +105,7 @@ func TestCronGivesUp(t *testing.T) {
 }
 
 func TestCronGoesOnAfterAFailure(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for _, c := range []struct{ script, maxHold, want string }{
 		{"exit 3", "0", "exit status 3"},

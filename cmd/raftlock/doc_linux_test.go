@@ -370,6 +370,7 @@ func (k workdir) twice(line string) {
 }
 
 func TestShellRecipes(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	nightly, deploy, script, steps := shellRecipes(t)
 	k := newWorkdir(t)

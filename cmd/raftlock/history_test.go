@@ -70,6 +70,7 @@ func stageIncidents(t *testing.T) (all []*embed.Member, secretFile string) {
 }
 
 func TestCommandsShowTheHistoryAtEveryInstance(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	all, secretFile := stageIncidents(t)
 	for _, m := range all {

@@ -10,6 +10,7 @@ import (
 	"github.com/raftlock/raftlock/access"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // prints waits until a command's output has a text.
@@ -19,6 +20,7 @@ func (f *fleet) prints(line, text string) {
 }
 
 func TestJobIsSteeredByTheCommand(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for _, verb := range []string{"run", "pause", "resume", "delete", "history"} {
@@ -55,6 +57,7 @@ func TestJobNextNeedsNoCluster(t *testing.T) {
 }
 
 func TestJobCommandsUnderAPolicy(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	var rights atomic.Pointer[access.Rights]
 	m, err := embed.Start(t.Context(), embed.Config{

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // leavesATask exits with $1. Its task creates "alone" after that, and "finished" once "go" exists.
@@ -109,6 +110,7 @@ func TestJobThatLeavesAProcessBehindFailsWithoutARepeat(t *testing.T) {
 
 // A run that reached --max-hold would be retried.
 func TestLingerEndsBeforeTheMaxHold(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for _, c := range []struct{ script, maxHold, want string }{
 		{"sleep 600 &", "8s", "processes that the command left running"}, // half of that must do to end them on a busy host

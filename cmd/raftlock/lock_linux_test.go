@@ -334,7 +334,7 @@ func watchdogOf(t *testing.T, pid int) int {
 func TestLockTakeover(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, nil)
-	rounds := testsize.Pick(4, 28)
+	rounds := testsize.Pick(testsize.Less(2, 4), 28)
 	t.Run("group", func(t *testing.T) {
 		for i := range rounds {
 			kind := i % len(misfortunes(t, f))

@@ -250,6 +250,7 @@ func TestLateSIGQUITGivesNoDump(t *testing.T) {
 
 // The command has ended, so it cannot decide what a ^C means. A process that it has left still runs.
 func TestInterruptWhileLeftoversAreEndedEndsTheScript(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	// A background job of sh ignores SIGINT. SIGUSR1 ends it.

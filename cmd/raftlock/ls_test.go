@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
 	"github.com/raftlock/raftlock/internal/call/input"
 	"github.com/raftlock/raftlock/internal/jobrecord"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // What the commands that look at a cluster say, and those that release.
@@ -95,6 +96,7 @@ func TestLookingJSON(t *testing.T) {
 }
 
 func TestPeerPortAsEndpoint(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	peer := newFleet(t, 1, nil).members[0].PeerAddr()
 	eventually(t, "the error suggests the client port", func() bool { // a write can fail first, with another text

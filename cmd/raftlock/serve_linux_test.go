@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestServeNotifiesSystemdWhenItServes(t *testing.T) {
@@ -143,6 +144,7 @@ func TestServeKeepsFilesForItself(t *testing.T) {
 // With TLS, connections that say nothing do not keep a new client out. That holds for a
 // flood at the health port, too: it takes the same files.
 func TestServeMakesRoomForNewClients(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	files := certtest.NewCA(t, "ca").Files(t, certtest.Leaf{Name: "n1"})
 	for _, port := range []string{"client", "health"} {
@@ -178,6 +180,7 @@ func TestServeMakesRoomForNewClients(t *testing.T) {
 // The client port cannot close the connections of the health port, so those get only a part of
 // the files. That holds for strangers with many addresses, too.
 func TestStrangersAtTheHealthPortLeaveFilesForClients(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	health := testport.Reserve(t)
 	c := newCrew(t, 1, "--listen-health", health)
@@ -214,6 +217,7 @@ func TestServeKeepsFilesFromStrangersAtThePeerPort(t *testing.T) {
 
 // Neither can they if the host of the member has most files open itself.
 func TestStrangersAtThePeerPortLeaveABusyHostItsLastFiles(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for name, host := range map[string]struct {
 		limit uint64

@@ -21,6 +21,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/statustext"
 	"github.com/raftlock/raftlock/internal/serve/verdict"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -40,6 +41,7 @@ func awaitClusterStatus(t *testing.T, code int, words string, args ...string) {
 }
 
 func TestClusterStatusFromAnyOneInstance(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	file, text := newSecretFile(t)
 	with, first, other := "--secret-file="+file, testport.Reserve(t), testport.Reserve(t)
@@ -147,6 +149,7 @@ func TestClusterStatusLeadsWithATakeover(t *testing.T) {
 }
 
 func TestClusterStatusOfFixedMembers(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	awaitClusterStatus(t, 0, "Voters: 3. The cluster can lose 1 and keep its quorum.", "--endpoints", f.members[0].ClientAddr())

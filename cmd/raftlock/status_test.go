@@ -9,12 +9,14 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/buildinfo"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 // During an upgrade, an operator must see which members are left. Each endpoint tells its own
 // version, and the leader tells those of the others.
 func TestStatusShowsVersions(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	s := &session{t: t, endpoints: f.endpoints()}

@@ -10,9 +10,11 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestTopShowsMembersLocksAndQueues(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 3, nil)
 	if _, err := f.client().Acquire(t.Context(), &client.AcquireRequest{LockID: "invoices", ClientID: "web-1", TTL: time.Hour}); err != nil {

@@ -135,6 +135,7 @@ func (b *browser) awaitOld() {
 
 // It mostly sleeps.
 func TestPageKeepsOldDataInAnOutageBehindALoginAndNginx(t *testing.T) {
+	testsize.FullOnly(t)
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // takers take one lock. Their arguments are a CA file, a certificate without its suffix, and URLs.
@@ -128,6 +130,7 @@ asyncio.run(main())
 report()`
 
 func TestArgumentsOfTheWrongTypeAreNamed(t *testing.T) {
+	testsize.FullOnly(t)
 	const python, node = "from raftlock import Client; ", `import { Client } from "./raftlock.mjs"; `
 	for _, c := range []struct{ language, code, want string }{
 		{"python", python + `Client("http://127.0.0.1:1")`, "urls must be a list, such as ['http://127.0.0.1:1']"},

@@ -370,6 +370,7 @@ with Client(sys.argv[1:]).lock("a", ttl=9) as held:
 os.wait()`
 
 func TestForkedChildFollowsItsParentsLock(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	s := newStage(t, drivers["python"], raftlock.Limits{})
 	c := s.run([]string{"python3", "-uBc", forks})

@@ -111,6 +111,7 @@ func (s *service) await(more, maxRepeats int) {
 
 // The fourth instance has no vote.
 func TestFourInstances(t *testing.T) {
+	testsize.FullOnly(t)
 	s := newService(t, 2*time.Second)
 	s.members += "," + testport.Reserve(t)
 	s.start("n4")

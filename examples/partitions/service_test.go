@@ -103,9 +103,11 @@ func checkStream(t *testing.T, c *http.Client, address string) {
 }
 
 func TestRolloutFailsNoRequest(t *testing.T) {
+	testsize.FullOnly(t)
 	explore(t, false, testcluster.WithFaults(testcluster.FaultRollingRestart))
 }
 
 func TestServiceRecoversFromFaults(t *testing.T) {
+	testsize.FullOnly(t)
 	explore(t, true)
 }

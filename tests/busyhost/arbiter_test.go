@@ -7,11 +7,13 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 // Each answer of the arbiter waits for the run queue several times, and the spike outlasts the grace period.
 func TestSpikeCausesNoTakeover(t *testing.T) {
+	testsize.FullOnly(t)
 	defer runqueue.SetVirtualDelay(0)
 	for _, c := range []struct {
 		instances int

@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callstream"
 	"github.com/raftlock/raftlock/internal/testutil/certtest"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -132,6 +133,7 @@ func TestUnreadRepliesOfAStreamAreCounted(t *testing.T) {
 
 // Only one call is under way at a time. Requests that were answered long ago must cost nothing.
 func TestIdleStreamsKeepTheirConnections(t *testing.T) {
+	testsize.FullOnly(t)
 	m := openMember(t, nil)
 	name := strings.Repeat("l", 250)
 	if _, err := m.Client().Acquire(t.Context(), &client.AcquireRequest{LockID: name, ClientID: "holder", TTL: time.Hour}); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/lockservice"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -79,6 +80,7 @@ func wantNoTrace(t *testing.T, cl client.Client, req *client.AcquireRequest) {
 }
 
 func TestBurstWaitsInItsOwnProcess(t *testing.T) {
+	testsize.FullOnly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		const fsync = 90 * time.Millisecond
 		lock := hold(t, cl, "held", "holder")
@@ -291,6 +293,7 @@ func TestOverloadedClientReadsNoHolder(t *testing.T) {
 }
 
 func TestHotLockKeepsMoving(t *testing.T) {
+	testsize.FullOnly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		const fsync, burst = 5 * time.Millisecond, time.Second
 		hold(t, cl, "first", "me")
@@ -336,6 +339,7 @@ func servedOf(t *testing.T, cl client.Client, perSecond int, deadline, duration 
 }
 
 func TestHastyCallersDoNotShedPatientOnes(t *testing.T) {
+	testsize.FullOnly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		hold(t, cl, "first", "me")
 		delayDisks(c, 60*time.Millisecond)
@@ -347,6 +351,7 @@ func TestHastyCallersDoNotShedPatientOnes(t *testing.T) {
 }
 
 func TestGateOpensAgainAfterASlowMoment(t *testing.T) {
+	testsize.FullOnly(t)
 	bubble(t, 3, func(t *testing.T, c *testcluster.Cluster) {
 		const ms = time.Millisecond
 		cl := c.Node(c.Leader()).Client()

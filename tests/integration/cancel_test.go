@@ -172,6 +172,7 @@ func TestCancelledCallLeavesNothingBehindOverACrash(t *testing.T) {
 
 // In real time, where the cancel can fall between any two steps.
 func TestCancelledCallLeavesNothingBehindInRealTime(t *testing.T) {
+	testsize.FullOnly(t)
 	c := testcluster.New(t, 3)
 	for _, member := range []int{0, 1, 2} {
 		cl := c.ClientOn(member)

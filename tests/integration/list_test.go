@@ -205,6 +205,7 @@ func TestGetLocksPages(t *testing.T) {
 
 // Without a limit a listing is complete, however many pages that takes.
 func TestGetLocksGathersAll(t *testing.T) {
+	testsize.FullOnly(t)
 	costly(t)
 	locks := testsize.Pick(1200, 2500)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {

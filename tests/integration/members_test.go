@@ -885,7 +885,7 @@ func TestLastVoterServesTheReadsThatWait(t *testing.T) {
 func TestChangesAtRandom(t *testing.T) {
 	costly(t)
 	seeds := testsize.Rand(t)
-	for range testsize.Pick(2, 8) {
+	for range testsize.Pick(testsize.Less(1, 2), 8) {
 		seed := seeds.Uint64()
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

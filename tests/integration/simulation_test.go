@@ -88,7 +88,7 @@ type simulation struct {
 }
 
 func simPlan(t *testing.T) simulation {
-	plan := simulation{first: testsize.FirstSeed(), seeds: testsize.Pick(2, 6)}
+	plan := simulation{first: testsize.FirstSeed(), seeds: testsize.Pick(testsize.Less(1, 2), 6)}
 	if text := os.Getenv("RAFTLOCK_SIM_SEEDS"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 {

@@ -84,6 +84,7 @@ func eventually(t *testing.T, what string, holds func() bool) {
 
 // The least Memory admits 16 large listings at a time.
 func TestManyJobsWithJoinOnAnInstanceWithoutAVote(t *testing.T) {
+	testsize.FullOnly(t)
 	jobs, configs := testsize.Pick(200, 1000), joined(t, 64<<20)
 	voters := startMembers(t, configs[:3]...)
 	eventually(t, "three members", func() bool { return voters[0].IsMember() && voters[1].IsMember() && voters[2].IsMember() })

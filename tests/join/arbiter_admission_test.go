@@ -64,6 +64,7 @@ func (s *site) awaitReady(limit time.Duration) time.Duration {
 }
 
 func TestCrowdOfNewcomersGetsIn(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	withoutJoin(t, 3, func(t *testing.T, s *site) {
 		start(s.Deployment, testsize.Pick(150, 300))

@@ -114,6 +114,7 @@ var ordinaryDays = map[string]func(*site){
 
 // Each day also runs without an arbiter: no caller may do worse with one.
 func TestArbiterDoesNothingOnAnOrdinaryDay(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, day := range ordinaryDays {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

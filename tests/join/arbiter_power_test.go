@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -20,6 +21,7 @@ func (s *site) rebootAll(instances ...*testcluster.Instance) (next []*testcluste
 }
 
 func TestPowerCutGivesNoLockASecondHolder(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, c := range []struct {
 		instances, cut int

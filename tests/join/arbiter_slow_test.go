@@ -75,6 +75,7 @@ func TestOutageOfTheArbiterDelaysNoOtherLock(t *testing.T) {
 }
 
 func TestOnceOnASlowDatabaseTakesAFewStatements(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	fromEachPlace(t, func(t *testing.T, s *site, c client.Client) {
 		s.Arbiter().Delay(time.Second)
@@ -88,6 +89,7 @@ func TestOnceOnASlowDatabaseTakesAFewStatements(t *testing.T) {
 
 // One statement takes longer than an attempt waits.
 func TestRecordIsWrittenAndRenewedOnAVerySlowDatabase(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	onBothStores(t, 1, func(t *testing.T, s *site) {
 		s.Arbiter().Delay(2200 * time.Millisecond)
@@ -112,6 +114,7 @@ func TestRecordIsWrittenAndRenewedOnAVerySlowDatabase(t *testing.T) {
 }
 
 func TestJobsKeepUpOnASlowDatabase(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	arbitrated(t, 3, func(t *testing.T, s *site) {
 		const jobs, minutes = 20, 3

@@ -185,6 +185,7 @@ func (s *site) says(text, want string) {
 }
 
 func TestArbiterBootstrapsAnyNumberOfInstances(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, n := range []int{1, 2, 3, 10} {
 		arbitrated(t, n, func(t *testing.T, s *site) {
@@ -322,6 +323,7 @@ func TestVotersOfAPairDoNotChangeWithoutTheArbiter(t *testing.T) {
 }
 
 func TestClusterHealsAfterItsQuorumIsKilled(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, killed := range []int{2, 3} {
 		arbitrated(t, 3, func(t *testing.T, s *site) {

@@ -89,6 +89,7 @@ func TestReportedWorkOutlivesACrashAtThatMoment(t *testing.T) {
 }
 
 func TestMuchWorkOutlivesHandoversAndTakeovers(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	arbitrated(t, 2, func(t *testing.T, s *site) {
 		names := testsize.Pick(1000, 5000)
@@ -218,6 +219,7 @@ func TestSmallStoreRefusesWorkBeforeItRuns(t *testing.T) {
 }
 
 func TestFiveHundredJobsOutliveAllInstances(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	onBothStores(t, 1, func(t *testing.T, s *site) {
 		var runs atomic.Int64

@@ -112,6 +112,7 @@ func TestClientBehindABalancerDialsOnlyWhenItIsRefused(t *testing.T) {
 }
 
 func TestRolloutBehindABalancerFailsNoCall(t *testing.T) {
+	testsize.FullOnly(t)
 	for _, size := range testsize.Pick([]int{1, 4}, []int{1, 2, 3, 4, 6}) {
 		// A balancer's health check may notice only after an instance has ended.
 		for _, isLate := range []bool{false, true} {

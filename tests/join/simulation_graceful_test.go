@@ -19,7 +19,7 @@ import (
 // Instances start, drain and stop in any order, and nothing crashes. So no start may find the cluster
 // abandoned, and no work that has finished may run again.
 func TestSimulationOfGracefulStops(t *testing.T) {
-	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Raced(1, 4)) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Less(1, testsize.Raced(1, 4))) {
 		seed := testsize.FirstSeed() + uint64(i)
 		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
 			t.Parallel()

@@ -22,7 +22,10 @@ func TestSimulationOfStopsWithHolders(t *testing.T) {
 }
 
 // The same with crashes, failovers and restores. Holders may lose their locks, but no lock gets two.
-func TestSimulationOfStopsAndFaultsWithHolders(t *testing.T) { simulateHolders(t, true) }
+func TestSimulationOfStopsAndFaultsWithHolders(t *testing.T) {
+	testsize.FullOnly(t)
+	simulateHolders(t, true)
+}
 
 func simulateHolders(t *testing.T, withFaults bool) {
 	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Pick(1, 30)) {
@@ -43,7 +46,7 @@ func simulateHolders(t *testing.T, withFaults bool) {
 
 // Holders die without a release, and each later run is brief. No lock is free before its TTL is over, and each is free soon after.
 func TestSimulationOfBriefRuns(t *testing.T) {
-	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Pick(2, 30)) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Pick(testsize.Less(1, 2), 30)) {
 		seed := testsize.FirstSeed() + uint64(i)
 		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
 			t.Parallel()

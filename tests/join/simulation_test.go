@@ -29,7 +29,7 @@ func number(variable string, usual int) int {
 
 // A seed chooses the faults. The order of goroutines, and the ids, differ from run to run.
 func TestSimulation(t *testing.T) {
-	for i := range number("RAFTLOCK_SIM_SEEDS", 2) {
+	for i := range number("RAFTLOCK_SIM_SEEDS", testsize.Less(1, 2)) {
 		seed := testsize.FirstSeed() + uint64(i)
 		t.Run(fmt.Sprint("RAFTLOCK_TEST_SEED=", seed), func(t *testing.T) {
 			t.Parallel()

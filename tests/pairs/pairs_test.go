@@ -130,7 +130,7 @@ func TestMain(m *testing.M) {
 func TestPairs(t *testing.T) {
 	all := cells()
 	testsize.Rand(t).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	for _, c := range all[:testsize.Pick(testsize.Raced(3, 16), len(all))] {
+	for _, c := range all[:testsize.Pick(testsize.Raced(3, testsize.Less(6, 16)), len(all))] {
 		t.Run(c.String(), func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, c.run)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -106,6 +107,7 @@ func connect(t *testing.T, cluster *testcluster.Cluster, count int) (clients []c
 }
 
 func TestGateDoesAsWellAsNoGate(t *testing.T) {
+	testsize.FullOnly(t)
 	eachSeed(t, 3, func(t *testing.T, seed uint64) {
 		w := drawGateWorkload(seed)
 		t.Logf("%+v", w)

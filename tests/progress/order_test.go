@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -68,6 +69,7 @@ func (w setWorkload) run(t *testing.T, r rule) []tally {
 }
 
 func TestSetDoesAsWellAsFirstInFirstOut(t *testing.T) {
+	testsize.FullOnly(t)
 	eachSeed(t, 8, func(t *testing.T, seed uint64) {
 		w := drawSetWorkload(seed)
 		t.Logf("%+v", w)

@@ -131,6 +131,9 @@ func TestFinishedWorkRecovers(t *testing.T) {
 	for name, via := range apis {
 		for seed := range testsize.Pick[uint64](1, 2) {
 			t.Run(fmt.Sprintf("%s/seed=%d", name, seed), func(t *testing.T) {
+				if name != "Do" {
+					testsize.FullOnly(t)
+				}
 				synctest.Test(t, func(t *testing.T) { newScenario(t, seed, via).runFaults() })
 			})
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/group"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -147,6 +148,7 @@ func (w spreadWorkload) options(instance int) []group.Option {
 }
 
 func TestSpreadDoesAsWellAsRetryingInPlace(t *testing.T) {
+	testsize.FullOnly(t)
 	eachSeed(t, 4, func(t *testing.T, seed uint64) {
 		w := drawSpreadWorkload(seed)
 		t.Logf("%+v", w)

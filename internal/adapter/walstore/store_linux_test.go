@@ -36,6 +36,7 @@ func TestAppendWhenTheDiskIsFull(t *testing.T) {
 // Each system call that an append makes fails in turn, once or for good, up to
 // and within the making of a new segment.
 func TestAppendWhenASystemCallFails(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("some seconds")
@@ -217,6 +218,7 @@ func life(t *testing.T, dir string, args ...string) (done int) {
 // what was under way, too. The usual run breaks one call of each kind, the long run
 // seven, and RAFTLOCK_EVERY=1 all of them.
 func TestLifeBrokenAtEverySystemCall(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("short")

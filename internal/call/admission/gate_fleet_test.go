@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 const fleetSize, fleetDeadline = 64, 500 * time.Millisecond
@@ -63,6 +64,7 @@ func (c *cluster) callThrough(gate *Gate) (granted bool) {
 }
 
 func TestFleetKeepsTheRateOfAnOverloadedCluster(t *testing.T) {
+	testsize.FullOnly(t)
 	const rate, length = 1000, 8 * time.Second
 	for name, earlierCalls := range map[string]int{"connected before": firstAnswers, "new": 0} {
 		synctest.Test(t, func(t *testing.T) {

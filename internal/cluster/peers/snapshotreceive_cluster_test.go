@@ -116,6 +116,7 @@ func (s *breakingStream) Send(frame []byte) error {
 // A transfer that breaks leaves nothing behind on the receiver's disk, wherever it
 // breaks, and the next one gives it the leader's table.
 func TestSnapshotTransferBreaksAtAnyChunk(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, at := range map[string]func(chunks int) int{
 		"at the first chunk":       func(int) int { return 1 },
 		"in the middle":            func(chunks int) int { return (chunks + 1) / 2 },

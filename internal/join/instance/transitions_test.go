@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/internal/join/protocol"
 	"github.com/raftlock/raftlock/internal/serve/backend"
 	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -57,6 +58,7 @@ func (s *site) followPage(streams *sync.WaitGroup, in *Instance) {
 }
 
 func TestEveryPageStaysCalmFromItsStartToItsEnd(t *testing.T) {
+	testsize.FullOnly(t)
 	for _, gap := range []time.Duration{0, 3170 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			s, store := newSite(t, "a", "b", "c", "d", "e", "f", "g", "h", "i", "j"), new(arbitertest.Memory)

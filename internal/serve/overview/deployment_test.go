@@ -10,6 +10,7 @@ import (
 
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/serve/overview"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -43,6 +44,7 @@ func byRole(d *testcluster.Deployment) (all [3]*testcluster.Instance) {
 }
 
 func TestInstanceThatDiesLeavesOneEvent(t *testing.T) {
+	testsize.FullOnly(t)
 	for role, title := range []string{"leader", "follower", "non-member"} {
 		for _, restarts := range []bool{false, true} {
 			t.Run(fmt.Sprint(title, " ", restarts), func(t *testing.T) {

@@ -206,6 +206,7 @@ func TestUnaryFloodSparesOthersAtItsAddress(t *testing.T) {
 
 // This client clears a lock before each use. Its own successes must not look like those of others.
 func TestLoneClientIsNotSlowedDown(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, mode := range map[string]client.StreamMode{"stream": client.StreamOn, "unary": client.StreamOff} {
 		t.Run(name, func(t *testing.T) {
 			withPort(t, func(t *testing.T, p *port) {

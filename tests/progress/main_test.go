@@ -1,0 +1,12 @@
+package progress_test
+
+import (
+	"testing"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+)
+
+func TestMain(m *testing.M) {
+	testsize.CollectLess()
+	m.Run()
+}

@@ -22,6 +22,6 @@ if [[ ${1:-} != quick ]]; then
 	exit
 fi
 status=0
-packages "|/($skipped|client|cmd/.*|group|schedule|testcluster|tests/.*)" | xargs "${race[@]}" || status=1
-"${race[@]}" -run 'Storm|UnderLoad|Concurren|Cancel|Clos' . ./client ./tests/integration || status=1
+packages "|/($skipped|client(/blackbox)?|cmd/.*|group|schedule|testcluster|tests/.*)" | xargs "${race[@]}" || status=1
+"${race[@]}" -run 'Storm|UnderLoad|Concurren|Cancel|Clos' . ./client/... ./tests/integration || status=1
 exit "$status"

@@ -79,7 +79,7 @@ var claims = []claim{
 	{page: "docs/guides/databases.md", source: "tests/stores/guide_schemas_linux_test.go", test: "TestRecipesOnPostgreSQL"},
 	{page: "docs/guides/migration.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
 	{page: "docs/guides/locks.md", source: "examples/recipes/migration_test.go", test: "TestMigratedProgramWaitsAndRenews"},
-	{page: "docs/guides/recipes.md", source: "client/shares_test.go", test: "TestReadersThatFindWorkWriteOnce"},
+	{page: "docs/guides/recipes.md", source: "client/blackbox/shares_test.go", test: "TestReadersThatFindWorkWriteOnce"},
 	{page: "docs/guides/recipes.md", source: "mutex/example_test.go", test: "TestProgramsOfTheGuide"},
 	{page: "mutex/doc.go", source: "mutex/example_test.go", test: "TestProgramsOfTheGuide"},
 	{page: "docs/guides/http.md", source: "examples/http/curl.sh", file: "examples/http/workers_test.go", test: "TestLongExamples"},

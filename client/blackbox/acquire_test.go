@@ -1,4 +1,4 @@
-package client_test
+package blackbox_test
 
 import (
 	"context"

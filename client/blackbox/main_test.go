@@ -1,0 +1,14 @@
+package blackbox_test
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
+)
+
+func TestMain(m *testing.M) {
+	testsize.CollectLess()
+	goleak.VerifyTestMain(m)
+}

@@ -363,7 +363,8 @@ func TestUnknownOutcomeIsSaid(t *testing.T) {
 		if !errors.Is(a.err, cause) || a.res == nil || a.res.Acquired {
 			t.Errorf("%+v, %v", a.res, a.err)
 		}
-		delete(ce.Details, "cluster_problem") // an instance adds that only to the error
+		delete(ce.Details, "cluster_problem") // an instance adds these only to the error
+		delete(ce.Details, "awaits_takeover")
 		wantDetail(t, a.res.Error, ce)
 		c.Heal()
 		c.Isolate(leader)

@@ -13,6 +13,7 @@ import (
 	"github.com/raftlock/raftlock/internal/call/failure"
 	"github.com/raftlock/raftlock/internal/call/retry"
 	"github.com/raftlock/raftlock/internal/serve/nodebackend"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -44,6 +45,7 @@ func eachTestClient(t *testing.T, test func(t *testing.T, c *testcluster.Cluster
 }
 
 func TestWaitersOutlastAnOutageOfAllMembersInOrder(t *testing.T) {
+	testsize.FullOnly(t)
 	eachTestClient(t, func(t *testing.T, c *testcluster.Cluster, dial func() client.Client) {
 		held := must[*client.Held](t)(client.Hold(t.Context(), dial(), "a", client.WithTTL(time.Hour)))
 		order := make(chan int, 4)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/raftlock/raftlock"
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -531,6 +532,7 @@ func TestRenewalThatOutlastsItsLockAndDeadlineIsNotCancelled(t *testing.T) {
 }
 
 func TestOnlyAHandleThatWaitsOutlastsARecoveryPause(t *testing.T) {
+	testsize.FullOnly(t)
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})
 		instance := d.Start("")

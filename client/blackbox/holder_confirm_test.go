@@ -15,6 +15,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/clientenv"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -322,6 +323,7 @@ func hangsAtTheGrant(t *testing.T, c *testcluster.Cluster, wait time.Duration) (
 // A wait for the default TTL gets its grant at a member that cannot read. The renewal that
 // tells the end instead cannot always ask for what seems to be left.
 func TestRenewalTellsTheEndOfADefaultTTLWhateverSeemsLeft(t *testing.T) {
+	testsize.FullOnly(t)
 	holds := func(t *testing.T, c *testcluster.Cluster, through client.RaftLockClient) {
 		h := newHandle(t, through, "a")
 		equal(t, "Acquire", h.Acquire(t.Context(), 0, true), nil)

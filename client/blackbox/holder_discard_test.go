@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -71,6 +72,7 @@ func TestLeadDoesNotWaitForAPartOfItsOwnSet(t *testing.T) {
 
 // An outage begins before the first renewal of a new grant. That grant is given up, and cannot be released.
 func TestRepeatDoesNotWaitForAGrantThatWasGivenUp(t *testing.T) {
+	testsize.FullOnly(t)
 	const outage = 90 * time.Second
 	ttl := client.WithTTL(15 * time.Second)
 	for _, isSet := range []bool{false, true} {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -22,6 +23,7 @@ func numberedLocks(n int) (names []string) {
 
 // Each release and each withdrawal under way has a goroutine.
 func TestLateReleaseOfALargeSetStaysWithinItsWidth(t *testing.T) {
+	testsize.FullOnly(t)
 	const width = 1024
 	names := numberedLocks(5 * width)
 	for name, leave := range map[string]func(t *testing.T, locks client.Client, hang func()){

@@ -8,11 +8,13 @@ import (
 
 	"github.com/raftlock/raftlock/internal/join/mandate"
 	"github.com/raftlock/raftlock/internal/testutil/clusterhooks"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
 // Each restart has a new address, as a pod of a StatefulSet does. The grace period is the default.
 func TestVotersWithTheirLogsFindEachOtherAtNewAddresses(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, c := range []struct {
 		voters, back int

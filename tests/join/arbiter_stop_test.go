@@ -42,6 +42,7 @@ func TestStopDuringARestartOfTheDatabaseKeepsTheQuorum(t *testing.T) {
 }
 
 func TestStopWithoutTheDatabaseWaitsOnlyForAQuorumThatSomebodyNeeds(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for stopping, limit := range map[int]time.Duration{1: 5 * time.Second, 2: 21*time.Second + arbiterGrace + 5*time.Second, 3: 25 * time.Second} {
 		withoutJoin(t, 3, func(t *testing.T, s *site) {
@@ -56,6 +57,7 @@ func TestStopWithoutTheDatabaseWaitsOnlyForAQuorumThatSomebodyNeeds(t *testing.T
 }
 
 func TestReplicasThatAllStopWaitForNoSuccessor(t *testing.T) {
+	testsize.FullOnly(t)
 	for _, instances := range []int{2, 3, testsize.Raced(4, 6)} {
 		withoutJoin(t, instances, func(t *testing.T, s *site) {
 			s.Arbiter().Delay(2 * time.Millisecond)

@@ -2,8 +2,8 @@
 #   docker build -t billing .
 # Or build it in the root of raftlock's repository:
 #   docker build -f examples/service/Dockerfile --build-arg DIR=examples/service -t billing .
-# Run it with a writable /tmp, and with a stop time: 20 s of drain, and 40 s for raftlock.
-#   docker run --stop-timeout 60 --network host --tmpfs /tmp --env-file billing.env billing
+# Run it with a writable /tmp, and give it 30 s from SIGTERM:
+#   docker run --stop-timeout 30 --network host --tmpfs /tmp --env-file billing.env billing
 FROM golang:1.27 AS build
 WORKDIR /src
 COPY . .

@@ -244,14 +244,21 @@ func TestEmbeddedClientIgnoresMetadata(t *testing.T) {
 		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			distant(c)
 			timeOfHold(t, cl, "warm-up")
-			plain := timeOfDo(t, cl, "a", client.WithTTL(usualTTL))
+			timeWith := func(ctx context.Context) time.Duration {
+				least := time.Hour
+				for range 3 { // an instance's own traffic may be in the way of one
+					begun := time.Now()
+					wantNoError(t, client.Do(ctx, cl, "a", noWork))
+					least = min(least, time.Since(begun))
+				}
+				return least
+			}
+			plain := timeWith(t.Context())
 			for _, header := range [][]string{
 				{"authorization", "Bearer of an end user"}, {"x-city", "Zürich"}, {"connection", "keep-alive"},
 				{"raftlock-cluster", "another"}, {"traceparent", "Zürich"},
 			} {
-				ctx, begun := metadata.AppendToOutgoingContext(t.Context(), header...), time.Now()
-				wantNoError(t, client.Do(ctx, cl, "a", noWork))
-				within(t, "the time with "+header[0], time.Since(begun), plain, plain)
+				within(t, "the time with "+header[0], timeWith(metadata.AppendToOutgoingContext(t.Context(), header...)), plain, plain)
 			}
 			ctx := metadata.AppendToOutgoingContext(t.Context(), "x-city", "Zürich")
 			held := mustHold(t, cl, "a")

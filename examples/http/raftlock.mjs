@@ -291,7 +291,7 @@ function parse(item, index) {
   if (typeof item !== "string") throw new TypeError(`urls[${index}] must be a string, not ${typeof item}`);
   const typed = item.trim();
   if (!typed) return "";
-  const shown = JSON.stringify(typed.replace(/[^/]*@/g, "")); // without a password
+  const shown = JSON.stringify(typed.replace(/[^/]*@/g, "***@")); // without a password
   const refuse = (/** @type {string} */ cause) => new TypeError(`urls[${index}] is ${shown}: ${cause}`);
   if (!/^https?:\/\//i.test(typed)) throw refuse("it must begin with http:// or https://");
   if (/[\s\p{Cc}]|:\/\/.*:\/\//u.test(typed)) throw refuse("it must be one URL, without spaces");

@@ -500,7 +500,7 @@ def _parse(url: str, index: int) -> SplitResult | None:
         if not re.fullmatch(r"[\w.:%-]+", parts.hostname or "") or parts.port == 0:
             raise ValueError("its host or port is invalid")
     except ValueError as error:
-        shown = re.sub(r"[^/]*@", "", url)  # without a password
+        shown = re.sub(r"[^/]*@", "***@", url)  # without a password
         raise ValueError(f"urls[{index}] is {shown!r}: {error}") from None
     path = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
     return parts._replace(path=path)

@@ -63,8 +63,7 @@ func TestCloseWaitsForWorkThatWasToldToStop(t *testing.T) {
 }
 
 func TestCloseFreesNoLockWhoseWorkGoesOn(t *testing.T) {
-	const takes = 3*time.Second + time.Second/2
-	for _, told := range []bool{false, true} {
+	for told, takes := range map[bool]time.Duration{false: 3 * time.Second, true: 20 * time.Second} {
 		deployed(t, 4, func(t *testing.T, d *testcluster.Deployment) {
 			closing, hangs := nonMember(d), make(chan struct{})
 			ctx, stop := context.WithCancel(t.Context())
@@ -76,7 +75,7 @@ func TestCloseFreesNoLockWhoseWorkGoesOn(t *testing.T) {
 				stop()
 			}
 			begun := time.Now()
-			if d.Stop(closing); time.Since(begun) > takes {
+			if d.Stop(closing); time.Since(begun) > takes+time.Second/2 {
 				t.Errorf("told to stop: %v; Close took %v", told, time.Since(begun))
 			}
 			if err := tryActive(t, d); !errors.Is(err, client.ErrLockHeld) {

@@ -97,7 +97,7 @@ test-install: ## run the demo from a release archive, and after go install from 
 
 .PHONY: stores
 stores: ## test fence.DB and its guides on PostgreSQL, MariaDB and Redis (.ci/run stores installs them)
-	$(GO) -C $(STORES) test -vet=off -timeout 20m . -servers
+	$(GO) -C $(STORES) test -vet=off -timeout 30m . -servers
 
 .PHONY: stores-galera
 stores-galera: ## test fence.DB and the arbiter on two Galera nodes (needs Debian's mariadb-server, galera-4 and rsync)

@@ -320,7 +320,7 @@ func TestRequestsShareAReadingForASecond(t *testing.T) {
 		if time.Sleep(time.Second - 1); source.Recent() != old {
 			t.Error("a request has read the files within a second")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		release := make(chan struct{})
 		source.HoldCAs(release)
 		var requests sync.WaitGroup

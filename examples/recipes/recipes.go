@@ -107,12 +107,13 @@ func Export(ctx context.Context, locks client.RaftLockClient, customer string, e
 	defer cancel()
 	held, err := client.Hold(trying, locks, "shop/export/"+customer, client.NoWait())
 	if err != nil {
-		return err // 409 for client.ErrLockHeld, and otherwise 503
+		return err // 409 for client.ErrLockHeld, 400 for client.ErrInvalidArgument, and otherwise 503
 	}
-	defer held.Release(ctx)
+	defer held.Release(trying) // in an outage, it goes on in the background after 5 s at most
 	working, done := held.Bind(ctx) // ends with the request, or if the lock is lost
 	defer done(nil)
-	return cmp.Or(export(working, held.Token()), held.Err())
+	err = export(working, held.Token())
+	return cmp.Or(held.Err(), err) // a lost lock comes first, because it has cancelled the export
 }
 
 // Migrate is called by every instance at its start. hasPending asks the database whether a migration

@@ -289,12 +289,16 @@ func TestExportAnswersSoonAndWorksLong(t *testing.T) {
 		err = Export(t.Context(), locks, "ada", func(ctx context.Context, _ int64) error {
 			cluster.Expire("shop/export/ada")
 			<-ctx.Done()
-			return nil
+			return ctx.Err()
 		})
 		if !errors.Is(err, client.ErrLockLost) {
 			t.Errorf("a lost lock gives %v", err)
 		}
-		other.Cut()
+		begun := time.Now()
+		err = Export(t.Context(), other, "bob", func(context.Context, int64) error { other.Cut(); return nil })
+		if err != nil || time.Since(begun) > 5100*time.Millisecond {
+			t.Errorf("an outage during the export gives %v after %v", err, time.Since(begun))
+		}
 		if err := refused(2100 * time.Millisecond); errors.Is(err, client.ErrLockHeld) {
 			t.Errorf("an outage gives %v", err)
 		}

@@ -68,13 +68,13 @@ func upgradeAndRollBack(f *fleet, n int) {
 }
 
 // stopWithHeldLocks stops the only instance while a remote program holds a lock, and starts the other build or the same.
-// Only this build passes that lock on. In either direction, the fleet checks that it gets no second holder.
+// In either direction, the holder keeps that lock, and the fleet checks that it gets no second one.
 func stopWithHeldLocks(f *fleet) {
 	own := f.program
 	f.withoutJoin, f.program = true, *releasedService
 	f.firstStart(1)
 	for n, next := range []string{own, own, *releasedService} {
-		lock, isKept := fmt.Sprint("order/", n), f.program == own && next == own
+		lock := fmt.Sprint("order/", n)
 		f.remote.tell("hold-long " + lock)
 		before := f.awaitEvent(time.Time{}, f.remote.name, "holds", lock)
 		f.stop(f.instances()...)
@@ -83,8 +83,8 @@ func stopWithHeldLocks(f *fleet) {
 		successor.tell("hold " + lock)
 		f.serves(successor, "a stop with a held lock", stopped, 10*time.Second+2*f.ttl)
 		after := f.awaitEvent(stopped.Add(2*f.ttl+5*time.Second), "", "holds", lock)
-		if (after.number == before.number) != isKept {
-			f.t.Errorf("%v has become %v; want it kept: %v", before, after, isKept)
+		if after.number != before.number {
+			f.t.Errorf("%v has become %v", before, after)
 		}
 		f.ask("rest", "rests", f.remote, successor)
 	}

@@ -109,7 +109,8 @@ func Export(ctx context.Context, locks client.RaftLockClient, customer string, e
 	if err != nil {
 		return err // 409 for client.ErrLockHeld, 400 for client.ErrInvalidArgument, and otherwise 503
 	}
-	defer held.Release(trying) // in an outage, it goes on in the background after 5 s at most
+	// In an outage, the release takes at most 5 s, and then goes on in the background.
+	defer held.Release(trying)
 	working, done := held.Bind(ctx) // ends with the request, or if the lock is lost
 	defer done(nil)
 	err = export(working, held.Token())

@@ -159,13 +159,14 @@ func TestTakeoverKeepsTheRecordsThatADatabaseHasLost(t *testing.T) {
 	mostlyIdle(t)
 	onBothStores(t, 3, func(t *testing.T, s *site) {
 		s.runsOnce("earlier", time.Hour)
-		time.Sleep(time.Second) // a new voter writes the record; if it lost that write, it would wait as after a restore
+		time.Sleep(time.Second)
 		failOver := s.Arbiter().Backup()
 		s.runsOnce("once", time.Hour)
 		time.Sleep(time.Second)
 		s.Kill(s.Settle()[:2]...)
 		failOver()
-		if s.servesWithin(healTime); s.runsOnce("once", time.Hour) {
+		// If the survivor's own renewal is among the lost writes, its wait begins anew when its mandate ends.
+		if s.servesWithin(arbiterGrace + healTime); s.runsOnce("once", time.Hour) {
 			t.Error("the work has run again")
 		}
 	})

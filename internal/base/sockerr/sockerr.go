@@ -8,6 +8,10 @@ import (
 	"syscall"
 )
 
+// ResetPattern is a regular expression for the text of a failed read or write on a connection that the other side has closed.
+// It is for errors that have passed through gRPC, which keeps only their text. Windows words them in the user's language.
+const ResetPattern = `(?:(?:read|write): (?:connection reset by peer|broken pipe)|wsa(?:recv|send): [^";]*)`
+
 // Is reports whether err wraps errno or its Winsock equivalent.
 func Is(err error, errno syscall.Errno) bool {
 	return errors.Is(err, errno) || errors.Is(err, winsock(errno))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/raftlock/raftlock/internal/base/clock"
 	"github.com/raftlock/raftlock/internal/base/runqueue"
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 	"github.com/raftlock/raftlock/internal/call/admission"
 	"github.com/raftlock/raftlock/internal/call/callctx"
 	"github.com/raftlock/raftlock/internal/call/failure"
@@ -220,7 +221,7 @@ func (x *exchange) conclude(ctx context.Context, refusal *failure.Failure, err e
 }
 
 // hungUp matches what gRPC says if the other side closes a connection before its first answer.
-var hungUp = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|remote error: tls: bad certificate|write: (broken pipe|connection reset)`)
+var hungUp = regexp.MustCompile(`error reading server preface: EOF|remote error: tls: bad certificate|(error reading server preface: .*|write .*)` + sockerr.ResetPattern)
 
 // failureOf is what the error of an attempt with this context means.
 func (x *exchange) failureOf(ctx context.Context, err error, sent bool) *failure.Failure {

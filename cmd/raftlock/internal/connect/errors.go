@@ -11,6 +11,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/view"
+	"github.com/raftlock/raftlock/internal/base/sockerr"
 	"github.com/raftlock/raftlock/internal/call/failure"
 )
 
@@ -64,10 +65,10 @@ var refusedOnWindows = regexp.MustCompile(`connectex: (No connection could be ma
 
 // hungUp is what gRPC says when a member closes a connection that does not begin as it
 // expects. A read or a write may notice that first.
-var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*connection reset by peer)"|write tcp \S+ write: (broken pipe|connection reset by peer)`)
+var hungUp = regexp.MustCompile(`connection error: desc = "error reading server preface: (EOF|[^"]*` + sockerr.ResetPattern + `)"|write tcp \S+ ` + sockerr.ResetPattern)
 
 // cutOff is what gRPC says when a connection ends later. A peer port causes that, too.
-var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ read: connection reset by peer)`)
+var cutOff = regexp.MustCompile(`error reading from server: (EOF|read tcp \S+ ` + sockerr.ResetPattern + `)`)
 
 // unconnected is how gRPC wraps any other reason why it has no connection.
 var unconnected = regexp.MustCompile(`connection error: desc = ("(?:[^"\\]|\\.)*")`)

@@ -28,6 +28,9 @@ func TestHangUpGetsAdviceWhoeverNoticesIt(t *testing.T) {
 	for _, text := range []string{
 		`connection error: desc = "error reading server preface: EOF"`,
 		"write tcp 127.0.0.1:50000->127.0.0.1:7001: write: broken pipe",
+		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:50000->127.0.0.1:7001: read: connection reset by peer"`,
+		`connection error: desc = "error reading server preface: read tcp 127.0.0.1:50000->127.0.0.1:7001: wsarecv: An existing connection was forcibly closed by the remote host."`,
+		"write tcp 127.0.0.1:50000->127.0.0.1:7001: wsasend: Connection reset by peer.",
 	} {
 		if got := Reason(errors.New(text)); !strings.Contains(got, "if it uses TLS, give --ca") {
 			t.Errorf("%q becomes %q", text, got)

@@ -9,8 +9,8 @@ package testport
 import "testing"
 
 // Reserve returns an address on 127.0.0.1 at which nobody listens. Any process may
-// listen there, as often as it likes. On Linux, the system gives the port to nobody
-// else until the test ends.
+// listen there, as often as it likes. Neither the system nor Reserve gives the port to
+// anybody else until the test ends.
 func Reserve(tb testing.TB) string {
 	tb.Helper()
 	addr, release, err := reserve()

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -29,9 +30,25 @@ func unitOf(pid int) []int {
 	return all
 }
 
+// sendToEach sends from a session of its own. Linux shares the processors between sessions, so on a busy
+// machine the test's own process can pause for so long that raftlock rightly counts two senders.
 func sendToEach(pids []int, sig unix.Signal) {
+	line := fmt.Sprint("kill -", int(sig))
 	for _, pid := range pids {
-		_ = unix.Kill(pid, sig) // it may have ended
+		line += fmt.Sprint(" ", pid)
+	}
+	kill := exec.Command("sh", "-c", line)
+	kill.SysProcAttr = &unix.SysProcAttr{Setsid: true}
+	_ = kill.Run() // some may have ended
+}
+
+// fewAtATime returns a replacement for Parallel, for subtests whose senders must not be held up by each other.
+func fewAtATime() func(*testing.T) {
+	places := make(chan struct{}, 4)
+	return func(t *testing.T) {
+		t.Parallel()
+		places <- struct{}{}
+		t.Cleanup(func() { <-places })
 	}
 }
 
@@ -112,8 +129,7 @@ func (w workplace) finishes(command, tool string) {
 }
 
 func TestEachSenderReachesEachProcessAsWithoutRaftlock(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
+	f, parallel := newFleet(t, 1, nil), fewAtATime()
 	for _, s := range senders() {
 		for _, sig := range s.signals {
 			for _, locked := range []bool{false, true} {
@@ -121,7 +137,7 @@ func TestEachSenderReachesEachProcessAsWithoutRaftlock(t *testing.T) {
 					continue // its own child gets two signals, which may or may not merge
 				}
 				t.Run(fmt.Sprintf("%s/%v/locked=%t", s.name, sig, locked), func(t *testing.T) {
-					t.Parallel()
+					parallel(t)
 					var args []string
 					if locked {
 						args = []string{"lock", t.Name(), "--ttl=1h"}
@@ -137,12 +153,11 @@ func TestEachSenderReachesEachProcessAsWithoutRaftlock(t *testing.T) {
 
 // raftlock tells the tool to stop only if the sender has not.
 func TestToolOfADeadScriptGetsOneSIGTERMFromEachSender(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, 1, nil)
+	f, parallel := newFleet(t, 1, nil), fewAtATime()
 	for _, s := range senders() {
 		for _, kind := range []string{"lock", "cron"} {
 			t.Run(s.name+"/"+kind, func(t *testing.T) {
-				t.Parallel()
+				parallel(t)
 				w := s.start(t, f, dying, slices.Concat([]string{kind, t.Name(), "--ttl=1h"}, stoppers[kind])...)
 				s.send(w.Process.Pid, unix.SIGTERM)
 				if w.awaits("log", "waiting for"); f.owner(t.Name()) == "" {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -172,26 +171,28 @@ func TestPageShowsEachViewForWhatItIs(t *testing.T) {
 		t.Skip("waits in real time")
 	}
 	t.Parallel()
-	b, views := newBrowser(t, needProgram(t, "chromium", "chromium-browser")), make(chan overview.View)
+	b := newBrowser(t, needProgram(t, "chromium", "chromium-browser"))
+	var current atomic.Pointer[overview.View] // without one, a stream hangs
 	page := statuspage.New(statuspage.Config{ClientOf: func(http.ResponseWriter, *http.Request) (overview.Source, error) { return nil, nil }})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("format") == "" {
 			page.ServeHTTP(w, r)
 			return
 		}
-		select { // each stream ends after one view
-		case view := <-views:
-			w.Header().Set("Content-Type", "text/event-stream")
-			text, err := json.Marshal(view)
-			if _, failed := fmt.Fprintf(w, "data: %s\n\n", text); errors.Join(err, failed) != nil {
-				t.Error(err, failed)
-			}
-		case <-r.Context().Done():
+		view := current.Load()
+		if view == nil {
+			<-r.Context().Done()
+			return
 		}
+		text, err := json.Marshal(view)
+		if err != nil {
+			t.Error(err)
+		}
+		w.Header().Set("Content-Type", "text/event-stream")
+		_, _ = fmt.Fprintf(w, "data: %s\n\n", text) // the page connects again, as after each stream's only view
 	}))
 	t.Cleanup(func() { _ = server.Config.Close() }) // Close would wait for the stream
-	b.call("Page.navigate", object{"url": server.URL}, nil)
-	show := func(summary string, stuck ...string) {
+	serve := func(summary string, stuck ...string) {
 		view := overview.View{State: overview.OK, Summary: summary, Findings: []overview.Finding{}}
 		view.Members, view.ReadAt = []overview.Member{}, time.Now()
 		view.Locks = []overview.Lock{{Name: "a\u202eb"}, {Name: "c", Waiters: 1, Queue: []overview.Waiter{{Client: "http-1", Caller: "alice at 10.0.0.1"}}}}
@@ -199,12 +200,16 @@ func TestPageShowsEachViewForWhatItIs(t *testing.T) {
 		for _, lock := range stuck {
 			view.Findings = append(view.Findings, overview.Finding{Text: lock, Lock: lock, Command: "release " + lock})
 		}
-		views <- view
+		current.Store(&view)
+	}
+	show := func(summary string, stuck ...string) {
+		serve(summary, stuck...)
 		b.await("#summary", summary)
 	}
 
 	t.Log("names are shown and escaped, and an empty queue makes no claim about callers")
-	show("first", "a", "b", "c")
+	serve("first", "a", "b", "c")
+	b.call("Page.navigate", object{"url": server.URL}, nil)
 	b.await("#locks", `a\u202eb`)
 	b.await("#locks .queue li", "alice at 10.0.0.1")
 	b.await("#events", "bob at 10.0.0.2")
@@ -221,5 +226,6 @@ func TestPageShowsEachViewForWhatItIs(t *testing.T) {
 	}
 
 	t.Log("data turns grey while a reconnect hangs")
+	current.Store(nil)
 	b.awaitTrue(`document.querySelector("#listed.old") !== null && document.querySelector("#verdict").dataset.state !== "ok"`)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
+	testsize.InBubbles()
 	goleak.VerifyTestMain(m)
 }
 

@@ -20,7 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
+	testsize.InBubbles()
 	goleak.VerifyTestMain(m)
 }
 

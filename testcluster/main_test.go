@@ -1,7 +1,6 @@
 package testcluster_test
 
 import (
-	"runtime"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -10,11 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
-	// In a bubble few goroutines can run at once, so a second processor mostly spins.
-	// The long run keeps it, for the interleavings that it adds.
-	if !testsize.Long() {
-		runtime.GOMAXPROCS(1)
-	}
+	testsize.InBubbles()
 	goleak.VerifyTestMain(m)
 }

@@ -12,12 +12,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
-	// In a bubble few goroutines can run at once, so a second processor mostly spins.
-	// The long run keeps it, for the interleavings that it adds.
-	if !testsize.Long() {
-		runtime.GOMAXPROCS(1)
-	}
+	testsize.InBubbles()
 	goleak.VerifyTestMain(m)
 }
 

@@ -41,7 +41,7 @@ const (
 
 func TestMain(m *testing.M) {
 	if os.Getenv("JOIN_LISTEN") == "" {
-		testsize.CollectLess()
+		testsize.InBubbles()
 		os.Exit(m.Run())
 	}
 	if err := runInstance(); err != nil {

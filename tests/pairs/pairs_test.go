@@ -123,7 +123,7 @@ func (c cell) String() string {
 }
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
+	testsize.InBubbles()
 	m.Run()
 }
 

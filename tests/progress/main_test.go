@@ -7,6 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
+	testsize.InBubbles()
 	m.Run()
 }

@@ -16,6 +16,7 @@ package testsize
 import (
 	"flag"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"testing"
@@ -106,6 +107,15 @@ func Parallel(n int) {
 func CollectLess() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(400)
+	}
+}
+
+// InBubbles is CollectLess for a package whose tests run clusters in virtual time. There, few goroutines
+// can run at once, so a second processor mostly spins. The long run keeps it, for the interleavings that it adds.
+func InBubbles() {
+	CollectLess()
+	if !Long() {
+		runtime.GOMAXPROCS(1)
 	}
 }
 

@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testsize.CollectLess()
+	testsize.InBubbles()
 	goleak.VerifyTestMain(m)
 }

@@ -251,6 +251,7 @@ func FuzzTable(f *testing.F) {
 // A lock that is taken and released all the time has one key in the heap and
 // one place among the freed, not one for each grant.
 func TestChurnLeavesNothingBehind(t *testing.T) {
+	testsize.FullOnly(t)
 	tab := newTable()
 	const names, rounds = 10, 20_000
 	for round := range rounds {

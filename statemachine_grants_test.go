@@ -16,6 +16,7 @@ import (
 	"github.com/raftlock/raftlock/internal/model/command"
 	"github.com/raftlock/raftlock/internal/model/fsm"
 	"github.com/raftlock/raftlock/internal/model/snapshot"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/pb"
 )
 
@@ -37,6 +38,7 @@ func roomyEntry(stamp command.Span, commands ...command.Command) command.Entry {
 
 // TestSharesAtTheEdges compares table and twin where a sweep stops at its cap.
 func TestSharesAtTheEdges(t *testing.T) {
+	testsize.FullOnly(t)
 	at, second := roomyEntry, twinSecond
 	for name, log := range map[string][]command.Entry{
 		"a read passes over overdue shares": {

@@ -756,7 +756,7 @@ func codecDiff[T any](was, is T, err error) string {
 }
 
 func TestInvariants(t *testing.T) {
-	forLogs(t, logCount(1500, 300), makeLog, auditLog)
+	forLogs(t, logCount(1500, testsize.Less[uint64](100, 300)), makeLog, auditLog)
 	forLogs(t, logCount(1, 0), makeCrowdedLog, auditLog)
 }
 
@@ -988,6 +988,7 @@ func givenBack(e *command.Entry, out *fsm.Outcome, v command.Lock) bool {
 
 // TestTableAtTheEdges compares table and twin where random logs seldom go.
 func TestTableAtTheEdges(t *testing.T) {
+	testsize.FullOnly(t)
 	limits := command.Bounds{LockWaiters: 100, Locks: 5000, Waiters: 5000}
 	at := func(stamp command.Time, commands ...command.Command) command.Entry {
 		return command.Entry{Stamp: stamp, Wall: int64(stamp), Bounds: limits, Commands: commands}

@@ -12,6 +12,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/group"
 	"github.com/raftlock/raftlock/internal/testutil/testlog"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/internal/testutil/testwait"
 	"github.com/raftlock/raftlock/schedule"
 )
@@ -29,6 +30,7 @@ func captureDefaultLog(t *testing.T) *testlog.Buffer {
 }
 
 func TestOrdinaryDayIsQuiet(t *testing.T) {
+	testsize.FullOnly(t)
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}

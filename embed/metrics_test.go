@@ -70,6 +70,7 @@ func (s *scrapes) scrape(t *testing.T, source string, collectors ...prometheus.C
 var documentedMetric = regexp.MustCompile(`(?m)^\* .((?:raftlock|grpc)_[a-z_]+)(?:\{([a-z_,]+)\})?`)
 
 func TestEveryDocumentedMetricMoves(t *testing.T) {
+	testsize.FullOnly(t)
 	s := &scrapes{last: map[string]float64{}, labels: map[string]string{}, moved: map[string]bool{}}
 	synctest.Test(t, s.playFaults)
 	synctest.Test(t, s.playJob)

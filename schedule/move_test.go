@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // move starts an instance whose run takes long, and stops it after a minute.
@@ -34,6 +35,7 @@ func TestMovedRunHasNotFailedAndIsNotOverdue(t *testing.T) {
 }
 
 func TestRepeatHasAsLongAsAFirstAttempt(t *testing.T) {
+	testsize.FullOnly(t)
 	inCluster(t, func(f *fixture) {
 		stop := f.start(f.Client(), "@hourly", lasting(day), WithDrain(0))
 		sleepTo(90 * time.Minute)

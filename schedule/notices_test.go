@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestTwoExpressionsUnderOneNameAreReported(t *testing.T) {
@@ -37,6 +38,7 @@ func TestTwoExpressionsUnderOneNameAreReported(t *testing.T) {
 }
 
 func TestRolloutsAndRollbacksAreQuiet(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for _, took := range []time.Duration{0, 100 * time.Minute} {
 		inCluster(t, func(f *fixture) {

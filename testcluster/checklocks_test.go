@@ -67,6 +67,7 @@ func TestCheckLocksFindsOppositeOrders(t *testing.T) {
 }
 
 func TestCheckLocksPassesSafeOrders(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, nest := range map[string]nestFunc{
 		"WithWait": nestedDo(client.WithWait(time.Minute)),
 		"NoWait":   nestedDo(client.NoWait()),

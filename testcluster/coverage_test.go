@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/schedule"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -56,6 +57,7 @@ var gaps = map[string]struct {
 }
 
 func TestGapsFailTheTest(t *testing.T) {
+	testsize.FullOnly(t)
 	skipUnderRace(t)
 	for name, gap := range gaps {
 		t.Run(name, func(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -87,6 +88,7 @@ func echoScenario(failures *atomic.Int32) func(*testing.T, *testcluster.Scenario
 }
 
 func TestFaultsApplyToHTTP(t *testing.T) {
+	testsize.FullOnly(t)
 	for fault, hurts := range map[testcluster.Fault]bool{
 		testcluster.FaultPause: true, testcluster.FaultKill: true, testcluster.FaultCut: true, testcluster.FaultLostAnswers: true,
 		testcluster.FaultLeaderCrash: false, testcluster.FaultRollingRestart: false,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/mutex"
 	"github.com/raftlock/raftlock/testcluster"
 )
@@ -50,6 +51,7 @@ func TestDeadlockFailsTheRun(t *testing.T) {
 }
 
 func TestCycleWithATimeoutIsNoDeadlock(t *testing.T) {
+	testsize.FullOnly(t)
 	const wait = 20 * time.Second
 	for name, take := range map[string]takeFunc{
 		"WithWait": func(_, held context.Context, locks client.Client, name string) error {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -33,6 +34,7 @@ func withInvariant(bug bool, checks *int) func(*testing.T, *testcluster.Scenario
 }
 
 func TestInvariantIsCheckedAfterAStep(t *testing.T) {
+	testsize.FullOnly(t)
 	var checks int
 	if testcluster.Explore(t, withInvariant(false, &checks), brief()...); checks == 0 {
 		t.Error("the invariant was never checked")

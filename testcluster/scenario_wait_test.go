@@ -13,6 +13,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -105,6 +106,7 @@ func TestExploreFindsADeadlockThatCallersAbandon(t *testing.T) {
 }
 
 func TestExploreAllowsWaitsThatTheServiceLimits(t *testing.T) {
+	testsize.FullOnly(t)
 	for name, take := range map[string]takeFunc{
 		"HTTP/WithWait": takeWith(client.WithWait(time.Minute)),
 		"HTTP/timer": func(ctx, held context.Context, locks client.Client, name string) error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/raftlock/raftlock/client"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 	"github.com/raftlock/raftlock/testcluster"
 )
 
@@ -96,6 +97,7 @@ func TestRerunsLastAsLongAsTheirSeed(t *testing.T) {
 }
 
 func TestExploreAcceptsWritesThatNoPauseOutlasts(t *testing.T) {
+	testsize.FullOnly(t)
 	skipUnderRace(t)
 	t.Run("at a stop", briefly(leading(writeAtStop)))
 	t.Run("without pauses", briefly(lead, testcluster.WithFaults(testcluster.FaultKill)))

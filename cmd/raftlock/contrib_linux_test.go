@@ -128,6 +128,7 @@ func TestVolumesInMemoryFitIntoTheMemoryLimit(t *testing.T) {
 
 // One pod runs with the variables of the manifest, on local addresses.
 func TestJoinManifestWorksAsWritten(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	secretFile, _ := newSecretFile(t)
 	dir, https, manifest := t.TempDir(), testport.Reserve(t), inContrib(t, "kubernetes-join.yaml", `(?s)(.*)`)[0]

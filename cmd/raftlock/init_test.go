@@ -14,9 +14,11 @@ import (
 	"github.com/raftlock/raftlock/embed"
 	"github.com/raftlock/raftlock/internal/base/secret"
 	"github.com/raftlock/raftlock/internal/testutil/testport"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 func TestInitFoundsOnceAndOnlyWithTheSecret(t *testing.T) {
+	testsize.FullOnly(t)
 	file, text := newSecretFile(t)
 	addrs := strings.Join([]string{testport.Reserve(t), testport.Reserve(t), testport.Reserve(t), testport.Reserve(t)}, ",")
 	m, err := embed.Open(embed.Config{Join: []string{addrs}, Secret: text, DataDir: t.TempDir(), ServeMembers: true})

@@ -17,6 +17,7 @@ import (
 	"github.com/raftlock/raftlock/client"
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
 	"github.com/raftlock/raftlock/embed"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // database says of itself what a SQLite store does.
@@ -51,6 +52,7 @@ func startWithArbiter(t *testing.T, db database, configs ...embed.Config) (all [
 
 // The tests name their instances with --local, because other tests' instances may run beside them.
 func TestCommandsWorkBesideAnInstanceOfAnyRole(t *testing.T) {
+	testsize.FullOnly(t)
 	names := []string{"beside-1", "beside-2", "beside-3", "beside-4"}
 	all := startWithArbiter(t, database{new(arbitertest.Memory)},
 		embed.Config{Name: names[0]}, embed.Config{Name: names[1]}, embed.Config{Name: names[2]}, embed.Config{Name: names[3], DataDir: t.TempDir()})

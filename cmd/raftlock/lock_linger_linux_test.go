@@ -88,6 +88,7 @@ func TestLingerWarnsAfterAHandledSignal(t *testing.T) {
 }
 
 func TestJobThatLeavesAProcessBehindFailsWithoutARepeat(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	p := f.raftlock("once", "a", "--every=1h", "--linger=100ms", "--", "sh", "-c", "sleep 600 &")

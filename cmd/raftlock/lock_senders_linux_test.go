@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // unitOf lists a process and its descendants, parents first.
@@ -71,7 +73,8 @@ type sender struct {
 }
 
 func senders() []sender {
-	term, several := []unix.Signal{unix.SIGTERM}, []unix.Signal{unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGUSR1}
+	term := []unix.Signal{unix.SIGTERM}
+	several := testsize.Less(term, []unix.Signal{unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGUSR1})
 	expire := func(pid int, _ unix.Signal) { sendToEach([]int{pid}, unix.SIGALRM) } // tells timeout that the time is over
 	script := []string{"sh", "-c", `trap : TERM; "$@"; exit`, "script"}
 	return []sender{
@@ -155,7 +158,7 @@ func TestEachSenderReachesEachProcessAsWithoutRaftlock(t *testing.T) {
 func TestToolOfADeadScriptGetsOneSIGTERMFromEachSender(t *testing.T) {
 	f, parallel := newFleet(t, 1, nil), fewAtATime()
 	for _, s := range senders() {
-		for _, kind := range []string{"lock", "cron"} {
+		for _, kind := range testsize.Less([]string{"lock"}, []string{"lock", "cron"}) {
 			t.Run(s.name+"/"+kind, func(t *testing.T) {
 				parallel(t)
 				w := s.start(t, f, dying, slices.Concat([]string{kind, t.Name(), "--ttl=1h"}, stoppers[kind])...)

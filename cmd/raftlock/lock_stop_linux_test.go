@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/raftlock/raftlock/cmd/raftlock/internal/exit"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // tool notes the number of each signal in the file heard, and goes on until the file go exists.
@@ -69,7 +70,8 @@ func TestSignalsWithAndWithoutRaftlock(t *testing.T) {
 		{name: "script with a trap", script: trap + `sh tool` + awaitTrap, hasTool: true, survives: true},
 		{name: "worker with children", script: trap + `env --default-signal sh tool & wait; wait` + awaitTrap, hasTool: true, survives: true, answers: true},
 	} {
-		for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGHUP, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, 35, unix.SIGINT, unix.SIGQUIT} {
+		all := []unix.Signal{unix.SIGTERM, unix.SIGHUP, unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, 35, unix.SIGINT, unix.SIGQUIT}
+		for _, sig := range testsize.Less([]unix.Signal{unix.SIGTERM, unix.SIGINT}, all) {
 			for _, locked := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s/%v/locked=%t", c.name, sig, locked), func(t *testing.T) {
 					t.Parallel()
@@ -147,6 +149,9 @@ func TestToolOfAScriptStopsUnderTheLock(t *testing.T) {
 			"lost lock":     {"--ttl=12s", func(w workplace) { f.ends("release --force "+w.t.Name(), 0, "") }},
 		} {
 			t.Run(kind+"/"+name, func(t *testing.T) {
+				if kind != "lock" {
+					testsize.FullOnly(t)
+				}
 				t.Parallel()
 				w := f.stopping(t, kind, "sh tool; exit 0", c.flag)
 				named := `"sh" (pid ` + w.read("pid") + ")"
@@ -222,6 +227,7 @@ func TestToolOfAnInnerScriptIsToldToStop(t *testing.T) {
 }
 
 func TestCronEndsACommandThatIgnoresItsStop(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	f := newFleet(t, 1, nil)
 	for name, flag := range map[string]string{"kill-after": "--kill-after=300ms", "at once": "--kill-after=0", "second signal": "--ttl=12s"} {

@@ -167,6 +167,7 @@ func TestLongPageStaysGreenThroughARolloutBehindNginx(t *testing.T) {
 
 // The views come from a server that the test controls.
 func TestPageShowsEachViewForWhatItIs(t *testing.T) {
+	testsize.FullOnly(t)
 	if testing.Short() {
 		t.Skip("waits in real time")
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/raftlock/raftlock"
+	"github.com/raftlock/raftlock/internal/testutil/testsize"
 )
 
 // oneByOne takes a lock for each line of its input. After "fork", a child takes it, and after "thread", a thread.
@@ -127,6 +128,7 @@ with locks.lock("a", ttl=10) as held:
 print("renewed")`
 
 func TestDroppedConnectionsCostPythonNoLock(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	s := newStage(t, drivers["python"], raftlock.Limits{})
 	var known sync.Map
@@ -204,6 +206,7 @@ forked.set()
 print("parent:", taker.get())`
 
 func TestForkedChildUnderGeventMakesNoRequestOfItsParent(t *testing.T) {
+	testsize.FullOnly(t)
 	t.Parallel()
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
 		if exec.Command(python, "-c", "import gevent").Run() != nil {

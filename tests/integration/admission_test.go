@@ -107,6 +107,7 @@ func TestBurstWaitsInItsOwnProcess(t *testing.T) {
 }
 
 func TestWaitsInAQueueTakeNoPlace(t *testing.T) {
+	testsize.FullOnly(t)
 	eachPlace(t, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 		const waiters = gatePlaces + 50
 		hold(t, cl, "held", "holder")

@@ -103,8 +103,8 @@ func (p place) votes() bool { return p.is(joinLeader, joinFollower, arbiterLeade
 // so a default run has only the commonest one.
 func places(t *testing.T) []place {
 	raced := []string{"follower", "remote over TLS", arbiterFollower}
-	usual := append([]string{"leader", "remote, follower, unary"}, raced...)
-	full := append([]string{joinLeader, joinFollower, joinNonVoter, balanced}, usual...)
+	usual := []string{"leader", "remote over TLS", arbiterFollower}
+	full := append([]string{"follower", "remote, follower, unary", joinLeader, joinFollower, joinNonVoter, balanced}, usual...)
 	return testsize.Pick(placesNamed(t, testsize.Raced(raced, testsize.Less(usual, full))...), allPlaces(t))
 }
 

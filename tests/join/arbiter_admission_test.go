@@ -84,6 +84,7 @@ func TestLongCrowdComesBackAfterACrash(t *testing.T) {
 
 // Only one application is written in the time of a statement, and each makes a renewal fail.
 func TestCrowdOnASlowDatabaseEndsNoMandate(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	withoutJoin(t, 1, func(t *testing.T, s *site) {
 		held := s.hold(s.remote, "kept", 3*time.Second)

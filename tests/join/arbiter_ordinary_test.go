@@ -177,6 +177,7 @@ func TestOutageOfTwoThirdsOfTheGraceCostsNoMandate(t *testing.T) {
 }
 
 func TestSameGenerationGoesOnAfterALongOutage(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, n := range []int{1, 2, 4} {
 		arbitrated(t, n, func(t *testing.T, s *site) {
@@ -198,6 +199,7 @@ func TestSameGenerationGoesOnAfterALongOutage(t *testing.T) {
 }
 
 func TestOnlyTheFirstUseOfALongerTTLNeedsTheArbiter(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	arbitrated(t, 3, func(t *testing.T, s *site) {
 		acquire := func(lock string, ttl time.Duration) error {
@@ -228,6 +230,7 @@ func TestOnlyTheFirstUseOfALongerTTLNeedsTheArbiter(t *testing.T) {
 }
 
 func TestRolloutsTurnTheArbiterOnAndOff(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, n := range []int{1, 2, 3} {
 		synctest.Test(t, func(t *testing.T) {

@@ -56,6 +56,7 @@ func sendMails(t *testing.T, c client.Client) func(int) error {
 }
 
 func TestOutageOfTheArbiterDelaysNoOtherLock(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	fromEachPlace(t, func(t *testing.T, s *site, c client.Client) {
 		const outage = arbiterGrace / 2

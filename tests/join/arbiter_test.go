@@ -376,6 +376,7 @@ func TestStartAfterAStopWaitsForLeasesThatMayRun(t *testing.T) {
 
 // The old cluster still has its quorum and its holders, but has lost the arbiter.
 func TestHiddenClusterStopsBeforeItsSuccessorServes(t *testing.T) {
+	testsize.FullOnly(t)
 	mostlyIdle(t)
 	for _, ttl := range []time.Duration{usualTTL, 3 * time.Minute} {
 		arbitrated(t, 3, func(t *testing.T, s *site) {

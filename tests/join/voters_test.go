@@ -155,6 +155,7 @@ func TestProbeHoldsARolloutWithoutCloseBack(t *testing.T) {
 }
 
 func TestNextVoterMayGoWhenTheProbePasses(t *testing.T) {
+	testsize.FullOnly(t)
 	for round := range testsize.Pick(18, 36) {
 		deployed(t, 3, func(t *testing.T, d *testcluster.Deployment) {
 			old, disk := d.Settle(), []time.Duration{5, 30, 60}[round%3]*time.Millisecond

@@ -774,7 +774,7 @@ func TestLeftBehind(t *testing.T) {
 		})
 	}
 	// Each begets the next and ends, while it is looked whether somebody is left.
-	for i := range 6 {
+	for i := range testsize.Less(2, 6) {
 		t.Run(fmt.Sprint("chain ", i), func(t *testing.T) {
 			t.Parallel()
 			r := start(t, job{Script: "beget() { if test $1 = 0; then exec sleep 60; fi; beget $(($1-1)) & }\nbeget 30 &\nexit 3", TTL: long})

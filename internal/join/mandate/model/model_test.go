@@ -45,7 +45,10 @@ var arbiterScenarios = []struct {
 	{true, "N=3 OFF", "ADOPT_ONCE"},
 }
 
-func TestArbiterModel(t *testing.T) { searchArbiterModel(t, false) }
+func TestArbiterModel(t *testing.T) {
+	testsize.FullOnly(t)
+	searchArbiterModel(t, false)
+}
 
 func TestLongArbiterModel(t *testing.T) {
 	testsize.LongOnly(t)

@@ -100,7 +100,7 @@ const (
 	counting = `for n in 1 2 10 15; do trap "echo $n >>got" $n; done; env --default-signal sh tool & until [ -e saved ]; do wait; done`
 	// dying is a script that dies of a signal, and leaves its tool.
 	dying = `sh tool; exit 0`
-	// secondCopyTime is when a second copy of a signal would have come. On a slow machine, a test only shows less.
+	// secondCopyTime is when a second copy of a signal would have come.
 	secondCopyTime = 400 * time.Millisecond
 )
 
@@ -172,9 +172,17 @@ func TestToolOfADeadScriptGetsOneSIGTERMFromEachSender(t *testing.T) {
 	}
 }
 
+// witnessesAreClean reports whether raftlock has replaced each witness that has got a signal.
+func (w workplace) witnessesAreClean() bool {
+	witnesses := running(unitOf(w.Process.Pid), "/bin/cat")
+	return len(witnesses) == 2 && !slices.ContainsFunc(witnesses, func(pid int) bool {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)) // it may have ended
+		return !strings.Contains(string(status), "ShdPnd:\t0000000000000000")
+	})
+}
+
 // A signal says nothing about the next one.
 func TestSendersInTurn(t *testing.T) {
-	t.Parallel()
 	w := sender{}.start(t, newFleet(t, 1, nil), counting, "lock", "a", "--ttl=1h")
 	var command, tool []string
 	for _, name := range []string{"unit", "process", "group", "process", "group"} {
@@ -182,6 +190,7 @@ func TestSendersInTurn(t *testing.T) {
 		s.send(w.Process.Pid, unix.SIGUSR1)
 		if command = append(command, "10"); s.reaches {
 			tool = append(tool, "10")
+			eventually(t, "raftlock has taken the signal", w.witnessesAreClean)
 		}
 		w.awaits("got", strings.Join(command, "\n"))
 		<-time.After(secondCopyTime)

@@ -218,7 +218,7 @@ func TestPageShowsEachViewForWhatItIs(t *testing.T) {
 
 	t.Log("a focused button keeps its command, or goes with it")
 	const focusedCommand = `document.activeElement.closest(".command")?.querySelector("code").textContent ?? "none"`
-	b.eval(`document.querySelectorAll(".copy")[1].focus()`)
+	b.awaitTrue(`[...document.querySelectorAll(".copy")].some((button) => (button.focus(), (` + focusedCommand + `) === "release b"))`)
 	show("second", "b", "c")
 	kept := b.eval(focusedCommand)
 	show("third", "c", "d")

@@ -169,6 +169,7 @@ with locks.lock("a", ttl=9) as held:
     if os.fork() == 0:
         requests.clear()
         while held.deadline == first:
+            held.check()
             gevent.sleep(0.02)
         gevent.sleep(0.2)
         print("child:", [path for method, path in requests if method == "POST"], waiter.value)

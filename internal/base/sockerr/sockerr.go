@@ -9,8 +9,11 @@ import (
 )
 
 // ResetPattern is a regular expression for the text of a failed read or write on a connection that the other side has closed.
-// It is for errors that have passed through gRPC, which keeps only their text. Windows words them in the user's language.
-const ResetPattern = `(?:(?:read|write): (?:connection reset by peer|broken pipe)|wsa(?:recv|send): [^";]*)`
+// It is for errors that have passed through gRPC, which keeps only their text.
+const ResetPattern = `(?:(?:read|write): (?:connection reset by peer|broken pipe)|wsa(?:recv|send): (?:` +
+	`An existing connection was forcibly closed by the remote host|` +
+	`An established connection was aborted by the software in your host machine|` + // after a write to a closed connection
+	`Connection reset by peer)\.)` // Wine
 
 // Is reports whether err wraps errno or its Winsock equivalent.
 func Is(err error, errno syscall.Errno) bool {

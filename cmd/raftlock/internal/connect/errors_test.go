@@ -38,6 +38,13 @@ func TestHangUpGetsAdviceWhoeverNoticesIt(t *testing.T) {
 	}
 }
 
+func TestTimeoutOnWindowsIsNoHangUp(t *testing.T) {
+	const text = "write tcp 127.0.0.1:50000->127.0.0.1:7001: wsasend: A connection attempt failed because the connected party did not properly respond."
+	if got := Reason(errors.New(text)); got != text {
+		t.Errorf("it becomes %q", got)
+	}
+}
+
 func TestExplainNamesThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := testcluster.NewDeployment(t, testcluster.DeploymentConfig{})

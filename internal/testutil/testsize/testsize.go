@@ -111,10 +111,11 @@ func CollectLess() {
 }
 
 // InBubbles is CollectLess for a package whose tests run clusters in virtual time. There, few goroutines
-// can run at once, so a second processor mostly spins. The long run keeps it, for the interleavings that it adds.
+// can run at once, so a second processor mostly spins. The long run keeps it, for the interleavings that it adds,
+// and so do benchmarks.
 func InBubbles() {
 	CollectLess()
-	if !Long() {
+	if flag.Parse(); !Long() && flag.Lookup("test.bench").Value.String() == "" {
 		runtime.GOMAXPROCS(1)
 	}
 }

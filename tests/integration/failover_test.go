@@ -608,12 +608,9 @@ func TestCallsUnderWayOutliveTheirClient(t *testing.T) {
 // fails, no lock is granted twice, and no token comes again.
 func TestLeaderKills(t *testing.T) {
 	costly(t)
-	for _, p := range places(t) {
+	for _, p := range lastingPlaces(t) {
 		if strings.HasPrefix(p.name, "remote") && p.members == 1 {
 			continue // a client that knows one member cannot do without it
-		}
-		if p.votes() {
-			continue // its own process would be killed
 		}
 		runAt(t, p, func(t *testing.T, c *testcluster.Cluster, cl client.Client) {
 			stop := make(chan struct{})

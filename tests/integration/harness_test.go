@@ -102,7 +102,7 @@ func (p place) votes() bool { return p.is(joinLeader, joinFollower, arbiterLeade
 // others, it goes through at one of these too. A place with Join costs ten times as much as another,
 // so a default run has only the commonest one.
 func places(t *testing.T) []place {
-	raced := []string{"follower", "remote over TLS", arbiterFollower}
+	raced := []string{"follower", "remote over TLS", arbiterFollower, balanced}
 	usual := []string{"leader", "remote over TLS", arbiterFollower}
 	full := append([]string{"follower", "remote, follower, unary", joinLeader, joinFollower, joinNonVoter, balanced}, usual...)
 	return testsize.Pick(placesNamed(t, testsize.Raced(raced, testsize.Less(usual, full))...), allPlaces(t))

@@ -60,7 +60,7 @@ var outageEvents = []outageEvent{
 	{"A process is killed", 1, 4 * time.Second, 4 * time.Second, (*outage).crashAndRestart},
 	{"A process is killed", 3, 4 * time.Second, 4 * time.Second, (*outage).crashAndRestart},
 	{"One of three is killed", 3, time.Second, 11 * time.Second, func(o *outage) { o.Kill(o.leader.Load()) }},
-	{"One of two is killed", 2, 7700 * time.Millisecond, 17700 * time.Millisecond, func(o *outage) { o.Kill(o.leader.Load()) }},
+	{"One of two is killed", 2, 7700 * time.Millisecond, 17 * time.Second, func(o *outage) { o.Kill(o.leader.Load()) }},
 	{"All voters are killed", 3, 20 * time.Second, 30 * time.Second, (*outage).crashAndMove},
 	{"The only voter, or a majority, is killed", 1, 110 * time.Second, 110 * time.Second, func(o *outage) {
 		o.Kill(o.Instances()...)
